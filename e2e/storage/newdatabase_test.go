@@ -80,11 +80,11 @@ func TestMigrationWaitsForNewDB(t *testing.T) {
 		out := s.Sh(t, fmt.Sprintf(`task=$(docker service ps -q new_%s); container=$(docker ps -qf name=new_%[1]s)
 			for at in "$(docker inspect -f '{{.State.StartedAt}}' $container)" "$(docker logs -t $container 2>&1 | sed -n 's/ listens$//p')" \
 				"$(docker inspect -f '{{json .Status.Timestamp}}' $task | tr -d '"')"; do date -d "$at" +%%s%%3N; done`, db))
-		var started, listened, ran time.Duration
+		var started, listened, ran int64
 		if _, err := fmt.Sscan(out, &started, &listened, &ran); err != nil {
 			t.Fatal(err)
 		}
-		total, late := (ran-started)*time.Millisecond, (ran-listened)*time.Millisecond
+		total, late := time.Duration(ran-started)*time.Millisecond, time.Duration(ran-listened)*time.Millisecond
 		t.Logf("%s ran %s after its start, and %s after it listened", db, total, late)
 		if late < -time.Second || late > 5*time.Second {
 			t.Errorf("%s counted as running %s after it listened", db, late)

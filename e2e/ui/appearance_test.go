@@ -29,6 +29,7 @@ const layoutFaults = `(() => {
 		if (e.scrollWidth > e.clientWidth + 1) faults.push('overflow in ' + name(e));
 	}
 	for (const e of document.querySelectorAll('td, dd, h1, h2, h3, li')) {
+		if (!e.checkVisibility()) continue; // in closed details, it has a size but no text
 		const range = document.createRange();
 		range.selectNodeContents(e);
 		const lines = range.getBoundingClientRect().height / 21, letters = e.innerText.trim().length;

@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// MoveBackupTarget implements skepv1.VolumeBackupsServer. The target keeps its name, so no label has to change, and there is
-// no moment at which the state has the new key and is still backed up with the old one.
+// MoveBackupTarget implements skepv1.VolumeBackupsServer. The target keeps its name, so no label has to change, and
+// there is no moment at which the state has the new key and is still backed up with the old one.
 func (c *Controller) MoveBackupTarget(ctx context.Context, req *skepv1.AddBackupTargetRequest) (*skepv1.AddBackupTargetResponse, error) {
 	s, err := c.cfg.Mover.Read(ctx)
 	if err != nil {
@@ -67,11 +67,10 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 	})
 	switch {
 	case target.GetLocation() == old.GetLocation():
-		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one, such as another bucket",
-			old.GetName())
+		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one", old.GetName())
 	case isRestoring || recoveries.Get(s) != nil:
-		return nil, model.Errorf(model.Precondition, "backup target %s is needed for a restore or a recovery: wait until `skep status` shows none",
-			old.GetName())
+		return nil, model.Errorf(model.Precondition, "backup target %s is needed for a restore or a recovery: "+
+			"wait until `skep status` shows none", old.GetName())
 	}
 	for _, slot := range slotsOf(s) {
 		isLost := !model.NodeReady(s.Node(slot.NodeID()))

@@ -81,7 +81,8 @@ func RollbackLabel(d *skepv1.DeploymentSummary) string {
 	case IsOpen(d):
 		return "rolling back"
 	}
-	if len(d.GetBroken()) > 0 && !slices.ContainsFunc(d.GetRolledBack(), func(name string) bool { return slices.Contains(d.GetBroken(), name) }) {
+	isBroken := func(name string) bool { return slices.Contains(d.GetBroken(), name) }
+	if len(d.GetBroken()) > 0 && !slices.ContainsFunc(d.GetRolledBack(), isBroken) {
 		return "rolled back only"
 	}
 	return "the rollback has not succeeded"
@@ -134,12 +135,7 @@ func Headline(d *skepv1.DeploymentSummary, now time.Time) string {
 	} else if n > 1 {
 		text += fmt.Sprintf(", with %d warnings", n)
 	}
-	for _, more := range []string{BrokenText(d), RollbackText(d)} {
-		if more != "" {
-			text += "; " + more
-		}
-	}
-	return text
+	return strings.Join(slices.DeleteFunc([]string{text, BrokenText(d), RollbackText(d)}, func(part string) bool { return part == "" }), "; ")
 }
 
 // Select returns the newest of some summaries whose ID or commit begins with a text, or nil. "last" selects the newest.

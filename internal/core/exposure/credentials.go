@@ -32,7 +32,7 @@ const (
 	EABKey        Kind = "the key of the external ACME account"
 	TSIGKey       Kind = "the TSIG key"
 	GitCredential Kind = "git credentials"
-	ClientSecret  Kind = "SSO client secrets"
+	ClientSecret  Kind = "SSO client secrets" //nolint:gosec // a name
 	Notification  Kind = "notification URLs and keys"
 	RegistryLogin Kind = "registry logins"
 	PullLogin     Kind = "registry credentials of services"

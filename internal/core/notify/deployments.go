@@ -141,7 +141,9 @@ func hasRecord(s *store.Snapshot, service *api.Service, r history.Revision) bool
 		return isDuringDeployment(s, service, r.At.AsTime())
 	}
 	return slices.ContainsFunc(deployments.Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations())),
-		func(d *skepv1.DeploymentSummary) bool { return d.GetRollback() != nil && d.GetStarted().AsTime().Equal(r.At.AsTime()) })
+		func(d *skepv1.DeploymentSummary) bool {
+			return d.GetRollback() != nil && d.GetStarted().AsTime().Equal(r.At.AsTime())
+		})
 }
 
 // isDuringDeployment reports whether a deployment was changing a service's stack at a time.

@@ -29,7 +29,9 @@ func ByDefault(spec *api.ServiceSpec) bool {
 // Allows reports whether a task, which may be of an earlier revision, lets its replacement start beside it by default.
 // n is its node, or nil.
 func Allows(t *api.Task, n *api.Node) bool {
-	onHostNetwork := slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.NameOf(a.GetNetwork()) == "host" })
+	onHostNetwork := slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool {
+		return model.NameOf(a.GetNetwork()) == "host"
+	})
 	return IsCheckedBy(n) && !onHostNetwork && canRunTwice(t.GetServiceAnnotations(), t.GetSpec(), t.GetEndpoint().GetSpec())
 }
 

@@ -186,6 +186,6 @@ const (
 	GitJobMisplaced     = "git-job-misplaced"
 	NodeRepaired        = "node-repaired"
 	DefaultsAvailable   = "defaults-available"
-	CredentialsExposed  = "credentials-exposed" //nolint:gosec // a code
+	CredentialsExposed  = "credentials-exposed"
 	BackupsOnWorker     = "backups-on-worker"
 )

@@ -14,9 +14,9 @@ func labeled(value string) *api.Task {
 
 func TestDelayDoubles(t *testing.T) {
 	var c Crashes
-	for n, want := range []time.Duration{5, 5, 10, 20, 40, 60, 60} {
+	for n, want := range []int{5, 5, 10, 20, 40, 60, 60} {
 		c = Before(labeled(c.Add(&api.Node{Id: "n1"}).String()))
-		if got := model.DefaultRestartDelay + c.Extra(); got != want*time.Second {
+		if got := model.DefaultRestartDelay + c.Extra(); got != time.Duration(want)*time.Second {
 			t.Errorf("after %d crashes: %s, want %d s", n+1, got, want)
 		}
 	}

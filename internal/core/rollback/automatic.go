@@ -48,7 +48,9 @@ func AfterFailure(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.De
 			kept = keepValue(kept, secret)
 		}
 		if differs(service.GetSpec(), spec) {
-			secrets := slices.DeleteFunc(history.NewValues(previous, service.GetSpec()), func(name string) bool { return slices.Contains(stay, name) })
+			secrets := slices.DeleteFunc(history.NewValues(previous, service.GetSpec()), func(name string) bool {
+				return slices.Contains(stay, name)
+			})
 			back = append(back, Return{service, secrets})
 		}
 	}

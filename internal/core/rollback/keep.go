@@ -85,7 +85,8 @@ func onlyTagMoved(s *store.Snapshot, then, now *api.ServiceSpec) bool {
 	if tag != oldTag || digest == oldDigest || digest == "" || imagecopies.Kept(s)[digest] != nil { // the latter was built or loaded
 		return false
 	}
-	return len(history.NewValues(then, now)) == 0 && !slices.ContainsFunc(history.ChangesWithConfigs(s, then, now), func(c specdiff.SpecChange) bool {
+	changes := history.ChangesWithConfigs(s, then, now)
+	return len(history.NewValues(then, now)) == 0 && !slices.ContainsFunc(changes, func(c specdiff.SpecChange) bool {
 		return !slices.Contains([]string{"image", "placement platforms", "force update"}, c.What)
 	})
 }

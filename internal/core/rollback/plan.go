@@ -1,6 +1,6 @@
-// Package rollback decides the target of a rollback, what returns and what stays. Commands, the web UI, the advice in status
-// and the automatic rollbacks of stacks all ask it. Docker's `service rollback` and failure_action keep their own target,
-// the previous spec. The functions are pure; writing the specs is left to control/features/releases and
+// Package rollback decides the target of a rollback, what returns and what stays. Commands, the web UI, the advice in
+// status and the automatic rollbacks of stacks all ask it. Docker's `service rollback` and failure_action keep their
+// own target, the previous spec. The functions are pure; writing the specs is left to control/features/releases and
 // control/stackrollback.
 package rollback
 

@@ -149,7 +149,8 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 		sc.subject(), advice)
 }
 
-// choiceError offers the choices after a deployment that has changed only the values of secrets. at is the revision before.
+// choiceError offers the choices after a deployment that has changed only the values of secrets. at is the revision
+// before.
 func (sc *scope) choiceError(at int) error {
 	text := fmt.Sprintf("nothing was changed: the last change of %s set only values of secrets, which return only on request", sc.subject())
 	if !sc.wasRolledBackFrom(at) {
@@ -159,7 +160,8 @@ func (sc *scope) choiceError(at int) error {
 		at, d = sc.next(at + 1)
 	}
 	if at >= 0 {
-		text += "\nto return to the earlier release and keep the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number}.Command() + "`"
+		earlier := Advice{Name: sc.name(), Revision: sc.list[at].Number}
+		text += "\nto return to the earlier release and keep the values, run `" + earlier.Command() + "`"
 	}
 	return model.Errorf(model.Precondition, "%s", text)
 }

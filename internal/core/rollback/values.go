@@ -72,7 +72,8 @@ func FailedRotation(s *store.Snapshot, service *api.Service) bool {
 	return history.Incomplete(s, service) && (brought || OnlyRotated(s, was, is))
 }
 
-// undoesFailedRotation reports whether an earlier spec of a service, which may be nil, is the one before its FailedRotation.
+// undoesFailedRotation reports whether an earlier spec of a service, which may be nil, is the one before its
+// FailedRotation.
 func undoesFailedRotation(s *store.Snapshot, service *api.Service, earlier *api.ServiceSpec) bool {
 	return FailedRotation(s, service) && orch.SameTemplate(earlier, service.GetPreviousSpec())
 }
@@ -105,7 +106,9 @@ func (sc *scope) failedValues(target history.StackRevision) map[string]bool {
 
 // restored returns the spec that a rollback to a revision writes. service is nil if it has been removed. returns selects
 // the secrets that get the values of the revision.
-func restored(s *store.Snapshot, service *api.Service, revision *api.ServiceSpec, returns func(*api.SecretReference) bool) *api.ServiceSpec {
+func restored(
+	s *store.Snapshot, service *api.Service, revision *api.ServiceSpec, returns func(*api.SecretReference) bool,
+) *api.ServiceSpec {
 	if service != nil {
 		revision = releasedefaults.Keep(service.GetSpec(), adoptedspec.Keep(service.GetSpec(), revision))
 	}
@@ -153,8 +156,8 @@ func (sc *scope) noteValues(p *Plan, step *Step, target *api.ServiceSpec) {
 	}
 }
 
-// howToKeep says how to prevent that the next deployment replaces a restored value again, if it would. A plan says that once
-// for each variable, because running the command twice would undo it.
+// howToKeep says how to prevent that the next deployment replaces a restored value again, if it would. A plan says
+// that once for each variable, because running the command twice would undo it.
 func (p *Plan) howToKeep(s *store.Snapshot, former *api.Secret) string {
 	if former == nil || !variables.Fills(s, former) {
 		return ""

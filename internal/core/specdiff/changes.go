@@ -58,8 +58,8 @@ func SpecChanges(before, after proto.Message, name func(id string) string) []Spe
 	return out
 }
 
-// WithoutSecrets returns the old or the new value of a setting, redacted like a variable if it contains one of some values.
-// Most settings can contain a word by coincidence.
+// WithoutSecrets returns the old or the new value of a setting, redacted like a variable if it contains one of some
+// values. Most settings can contain a word by coincidence.
 func WithoutSecrets(what, value string, secrets []string) string {
 	isFreeText := what == "command" || what == "entrypoint" || strings.HasPrefix(what, "healthcheck") || strings.Contains(what, "label")
 	for _, secret := range secrets {

@@ -30,7 +30,7 @@ func TestPreviousValues(t *testing.T) {
 		"admin=1 ola=2 admin<":        "1 by admin, was 2 by ola over an admin",
 		"ola=1 admin=2 admin<":        "1 by ola over an admin, was 2 by admin",
 		"ola=1 ola=2 admin<":          "1 by ola, was 2 by ola",
-		"ola=1 admin=2 admin< admin<": "2 by admin, was 1 by ola over an admin",
+		"ola=1 admin=2 admin< admin<": "2 by admin, was 1 by ola over an admin", //nolint:dupword // two steps
 		"old=1 admin=2 admin<":        "1, was 2 by admin",
 		"ola=1 ola=2 ola- ola=3":      "3 by ola",
 		"ola=1 ola<":                  "variable A of stack shop has no previous value: store one with `skep env set shop A=VALUE`",

@@ -26,7 +26,7 @@ const (
 	expandInContainer = "give the service NAME as a secret variable, and let a shell expand it, as in [sh, -c, 'exec PROGRAM \"$$NAME\"']"
 	expandInCheck     = "give the service NAME as a secret variable, and let a shell expand it, as in [CMD-SHELL, 'PROGRAM \"$$NAME\"']"
 	useSecretFile     = "put the file below the key secrets"
-	useBuildSecret    = "pass it with build.secrets" //nolint:gosec // a key of compose files
+	useBuildSecret    = "pass it with build.secrets"
 	useOtherValue     = "remove it there, or choose a value that need not be secret"
 )
 

@@ -82,7 +82,9 @@ func (e *environments) withholdSecrets() {
 	e.plain = map[string]bool{}
 	for name, value := range e.stored.Values {
 		isPublic := secrecies[name] == 0 || secrecies[name] == partOfSecret && e.trace.uses.hasOutsideValues(name)
-		isURLPassword := slices.ContainsFunc(secrets, func(secret string) bool { return slices.Contains(secretspec.Texts([]byte(secret)), value) })
+		isURLPassword := slices.ContainsFunc(secrets, func(secret string) bool {
+			return slices.Contains(secretspec.Texts([]byte(secret)), value)
+		})
 		e.plain[name] = isPublic && !isURLPassword && !hasAny(value, secrets)
 	}
 	for key, one := range e.services {

@@ -84,8 +84,8 @@ func rollsBack(s *store.Snapshot, d *skepv1.DeploymentSummary) bool {
 	return d.GetCommit() != nil && gitsource.Records().Get(s, d.GetStack()).GetRollsBack() && deployments.IsNewest(s, d)
 }
 
-// awaitRecovery waits until each service runs or has failed, and yields the names and errors of the latter. One that was not
-// rolled back may have failed too, or be about to.
+// awaitRecovery waits until each service runs or has failed, and yields the names and errors of the latter. One that
+// was not rolled back may have failed too, or be about to.
 func (d Deployer) awaitRecovery(ctx context.Context, run *skepv1.Deployment, services []*api.Service) iter.Seq2[string, error] {
 	if d.hasLostAccess(run) {
 		ctx = authz.WithPeer(ctx, "the leader")

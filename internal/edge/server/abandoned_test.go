@@ -18,6 +18,7 @@ import (
 
 // TestFailedMigrationStops: a migration was repeated without end after it had failed its deployment.
 func TestFailedMigrationStops(t *testing.T) {
+	t.Parallel()
 	const web = "  web: {image: app:2, depends_on: {migrate: {condition: service_completed_successfully}}}\n"
 	for name, c := range map[string]struct {
 		migrate, others string

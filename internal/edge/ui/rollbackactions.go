@@ -17,7 +17,9 @@ const secretsField, jobsField = "secrets", "jobs"
 
 // rollbackOptions adds the checkboxes of a rollback to its plan, and returns their values.
 func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOptions {
-	secrets := field{Name: secretsField, Label: "Also restore the values of secrets (--secrets)", Type: "checkbox", Value: form.Get(secretsField)}
+	secrets := field{
+		Name: secretsField, Label: "Also restore the values of secrets (--secrets)", Type: "checkbox", Value: form.Get(secretsField),
+	}
 	jobs := field{Name: jobsField, Label: "Also run the earlier jobs and migrations (--jobs)", Type: "checkbox", Value: form.Get(jobsField)}
 	if p.Fields = []field{secrets}; isStack {
 		p.Fields = append(p.Fields, jobs)

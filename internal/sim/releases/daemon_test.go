@@ -153,7 +153,7 @@ func (d *daemon) run(args ...string) (string, error) {
 	a.AddFlags(root)
 	a.Host = host
 	// The app keeps the client that it returns, which has not connected yet. A socket would stop the bubble's clock.
-	*must(a.Connect()) = *d.client() //nolint:govet // neither has been used
+	*must(a.Connect()) = *d.client()
 	root.AddCommand(append(append(servicecmd.Commands(a), gitcmd.Commands(a)...), servicecmd.RestartCommand(a, new(cobra.Command)))...)
 	a.DisconnectAfter(root)
 	root.SetArgs(args)

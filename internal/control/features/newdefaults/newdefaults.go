@@ -1,5 +1,5 @@
-// Package newdefaults serves `skep nodes defaults`, and sets the label by which a deployment gives an unchanged service the
-// swarm's defaults. It has no state of its own; core/releasedefaults owns the record.
+// Package newdefaults serves `skep nodes defaults`, and sets the label by which a deployment gives an unchanged
+// service the swarm's defaults. It has no state of its own; core/releasedefaults owns the record.
 package newdefaults
 
 import (

@@ -50,7 +50,8 @@ func (t *stackTrial) noteOverlap(step *skepv1.PlannedStep, updated *api.Service)
 // noteOutage notes that the only task of a service with a route stops first, although it has started first by default.
 func (t *stackTrial) noteOutage(step *skepv1.PlannedStep, updated *api.Service) {
 	spec, old := updated.GetSpec(), t.before.Service(updated.GetId()).GetSpec()
-	hasOverlapped := overlap.ByDefault(old) || slices.ContainsFunc(slices.Collect(present(t.before, updated.GetId())), workload.OverlapsByDefault)
+	hasOverlapped := overlap.ByDefault(old) ||
+		slices.ContainsFunc(slices.Collect(present(t.before, updated.GetId())), workload.OverlapsByDefault)
 	stopsFirst := !overlap.ByDefault(spec) && spec.GetUpdate().GetOrder() != api.UpdateConfig_START_FIRST
 	if hasOverlapped && stopsFirst && model.Replicas(spec) == 1 && routes.Labeled(updated) {
 		warn(step, warning.Note, "note: service "+model.NameOf(updated)+" no longer starts first, because it cannot or must not run twice: "+

@@ -118,7 +118,8 @@ func (h *History) planRollback(
 		return nil, err
 	}
 	for _, step := range trial.GetSteps() {
-		step.Note = strings.Join(slices.DeleteFunc(append(notes[step.GetName()], step.GetNote()), func(text string) bool { return text == "" }), "; ")
+		all := append(notes[step.GetName()], step.GetNote())
+		step.Note = strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 	}
 	return &plannedRollback{
 		Plan: plan, request: req, options: options, trial: trial, details: &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept},

@@ -227,7 +227,7 @@ func TestRollbackPlan(t *testing.T) {
 	const unchanged = "would change nothing"
 	for _, c := range []struct{ name, commands, want, fails string }{
 		{"a restart is skipped", "web=2; restart; rollback shop", "1a 1a 1 1", ""},
-		{"also for a service", "web=2; restart; restart; rollback shop_web", "1a 1a 1 1", ""},
+		{"also for a service", "web=2; restart; restart; rollback shop_web", "1a 1a 1 1", ""}, //nolint:dupword // two steps
 		{"also one that has failed", "web=2; restart web; rollback shop", "1a 1a 1 1", ""},
 		{"only a restart", "restart; rollback shop", "1a 1a 1 1", unchanged},
 		{"only a restart that is paused", "restart web; rollback shop", "1a 1a 1 1", ""},

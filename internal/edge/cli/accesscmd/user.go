@@ -387,11 +387,13 @@ func printCreated(a *cmdutil.App, user string, created []*skepv1.CreatedAccess) 
 		return
 	}
 	nouns := map[string]string{"link": "web UI link", "token": "join token", "socket": "API access through service"}
-	text := "warning: the access that " + user + " has created is still valid:\n"
+	lines := []string{"warning: the access that " + user + " has created is still valid:"}
 	for _, c := range created {
-		text += fmt.Sprintf("  %s %s (%s): `%s` removes it\n", cmp.Or(nouns[c.GetKind()], c.GetKind()), c.GetName(), c.GetRole(), c.GetCommand())
+		noun := cmp.Or(nouns[c.GetKind()], c.GetKind())
+		lines = append(lines, fmt.Sprintf("  %s %s (%s): `%s` removes it", noun, c.GetName(), c.GetRole(), c.GetCommand()))
 	}
-	_, _ = fmt.Fprintf(a.Err, "%s%s has the other steps after a departure.\n", text, exposure.Steps) // the user is removed either way
+	lines = append(lines, exposure.Steps+" has the other steps after a departure.")
+	_, _ = fmt.Fprintln(a.Err, strings.Join(lines, "\n")) // the user is removed either way
 }
 
 func whoamiCommand(a *cmdutil.App) *cobra.Command {

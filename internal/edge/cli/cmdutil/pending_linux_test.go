@@ -11,7 +11,7 @@ func TestHasInput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close() //nolint:errcheck // only read
+	defer r.Close()
 	a := &App{Env: Env{In: r}}
 	if a.HasInput() {
 		t.Error("an idle pipe counts as input")
