@@ -2,6 +2,7 @@ package security
 
 import (
 	"crypto/x509"
+	"errors"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -27,7 +28,7 @@ type theft struct {
 // TestStolenManager follows the manual after a theft, and then tries the credentials from a copy of the stolen disk.
 func TestStolenManager(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	s := harness.NewSwarm(t, 3, 0)
+	s := harness.NewSwarm(t, 4, 0)
 	s.LoadImages(t)
 	host := s.NewExternalHost(t)
 	f := &theft{Forge: harness.NewForge(t, &harness.Example{Swarm: s, Dir: t.TempDir()}, host), t: t}
@@ -80,7 +81,7 @@ func (f *theft) setUp() *x509.CertPool {
 	provider := f.Host.NewProvider(t, filepath.Join(f.ServerDir, "provider.pem"))
 	hooks := f.Listen(t, func(http.ResponseWriter, *http.Request) {})
 	hooks.Start()
-	registry := harness.NodeRegistry(t, f.Swarm, "m1")
+	registry := f.serveRegistry()
 	f.Replacer = strings.NewReplacer("server3", "m3", "s3:https://s3.example/bucket-2", f.ServerDir+"/backups-2",
 		"https://hooks.example", hooks.URL, "registry.example", registry)
 	f.Push(t, "first", "compose.yaml", `
@@ -107,10 +108,22 @@ volumes: {data: {}}
 		skep notify add ops `+hooks.URL+`/old-secret --format slack
 		echo old-4 | skep registry login `+registry+` -u deploy --password-stdin
 		skep user add alice --role admin --manager `+f.Node(t, "m1").Addr+`
-		skep lock on; skep --json lock key | grep -o 'SWMKEY[^"]*' >unlock.key
+		skep lock on --yes; skep --json lock key | grep -o 'SWMKEY[^"]*' >unlock.key
 		skep volume target add offsite `+f.ServerDir+`/backups-1 -o recovery-1.key --all; skep backup now --all
 		echo new-1 >s3.env; echo new-2 >api_key.txt; echo new-3 >secret.txt; echo new-4 >password.txt; echo new-token >token.txt`)
 	return root
+}
+
+// serveRegistry returns the address of a registry on the loopback interface of m1, which accepts any login.
+func (f *theft) serveRegistry() string {
+	server := f.Listen(f.t, func(http.ResponseWriter, *http.Request) {})
+	l, err := harness.ListenIn(f.t.Context(), f.Node(f.t, "m1").PID, "127.0.0.1:0")
+	if err = errors.Join(err, server.Listener.Close()); err != nil {
+		f.t.Fatal(err)
+	}
+	server.Listener = l
+	server.Start()
+	return l.Addr().String()
 }
 
 // asUser returns the beginning of a command that is sent with a user's file, from outside the swarm.
@@ -130,17 +143,17 @@ func (f *theft) await(script string) {
 // stealDisk copies the disk of m3, starts a swarm from it without a network, and has that issue credentials.
 func (f *theft) stealDisk() {
 	t := f.t
-	f.Dev(t, "kill", "m3", "--containers")
-	f.Sh(t, "cp -a "+f.Node(t, "m3").Dir+"/data/swarm stolen-disk")
 	f.Dev(t, "cut", "m3")
+	f.Dev(t, "kill", "m3")
+	f.Sh(t, "cp -a "+f.Node(t, "m3").Dir+"/data/swarm stolen-disk")
 	f.Dev(t, "start", "m3")
 	f.await(f.asThief + " unlock <unlock.key")
 	f.await(f.asThief + " nodes recover-quorum --yes")
-	f.await(f.asThief + " token manager -q >manager.token")
-	f.Sh(t, f.asThief+" token worker -q >worker.token\n"+
+	f.await(f.asThief + " token manager | grep -o 'SWMTKN[^ ]*' >manager.token")
+	f.Sh(t, f.asThief+" token worker | grep -o 'SWMTKN[^ ]*' >worker.token\n"+
 		f.asThief+" user add thief --role admin --manager "+f.Node(t, "m1").Addr+"\n"+
 		f.asThief+" nodes leave --force --yes")
-	f.await(`[ "$(skep token manager -q)" = "$(cat manager.token)" ]`) // the thief has the real one
+	f.await(`[ "$(docker swarm join-token -q manager)" = "$(cat manager.token)" ]`) // the thief has the real one
 	f.await(f.asUser("alice") + " whoami")
 	f.WantFailure(t, f.asUser("alice")+" user ca --rotate", "nothing was changed", "SSH")
 }
@@ -148,8 +161,14 @@ func (f *theft) stealDisk() {
 func (f *theft) tryCertificates(oldRoot *x509.CertPool) {
 	t := f.t
 	f.await(f.asUser("alice") + " whoami")
-	f.WantFailure(t, f.asUser("stolen")+" whoami")
-	f.WantFailure(t, f.asUser("thief")+" whoami")
+	for user, isValid := range map[string]bool{"alice": true, "stolen": false, "thief": false} { // a thief does not verify the server
+		_, err := f.Try(t, "mkdir "+user+"; tar -xf "+user+".dockercontext -C "+user+"; cd "+user+"/tls/docker\n"+
+			"nsenter --net="+f.Host.NetNS+" curl -fsSk --noproxy '*' --cert cert.pem --key key.pem "+
+			"https://"+f.Node(t, "m1").Addr+":2376/nodes >/dev/null")
+		if (err == nil) != isValid {
+			t.Errorf("the certificate %s: %v", user, err)
+		}
+	}
 	newRoot := x509.NewCertPool()
 	newRoot.AppendCertsFromPEM([]byte(f.Sh(t, "skep https root")))
 	get := func(roots *x509.CertPool) error {
@@ -172,7 +191,9 @@ func (f *theft) tryJoining() {
 	f.Dev(t, "heal", "m3")
 	docker := "docker -H unix://" + f.Node(t, "m3").Socket
 	for _, role := range []string{"manager", "worker"} {
-		f.WantFailure(t, docker+" swarm join --token $(cat "+role+".token) "+f.Node(t, "m1").Addr, "fingerprint")
+		// The first part of a token is the digest of the new root, which is public.
+		token := "$(docker swarm join-token -q worker | cut -d- -f1-3)-$(cut -d- -f4 " + role + ".token)"
+		f.WantFailure(t, docker+" swarm join --token "+token+" "+f.Node(t, "m1").Addr, "valid join token")
 	}
 	f.Dev(t, "kill", "m3")
 	root := f.Node(t, "m3").Dir + "/data"
@@ -200,7 +221,7 @@ func (f *theft) tryBackups() {
 // removeMember follows the steps for a departure, and runs the commands that they print.
 func (f *theft) removeMember() {
 	t, alice := f.t, f.asUser("alice")
-	f.Want(t, alice+" ca --rotate --yes; "+alice+" lock key --rotate; "+alice+" whoami", "rotation is complete", "alice")
+	f.Want(t, alice+" ca --rotate --yes; "+alice+" lock key --rotate --yes; "+alice+" whoami", "rotation is complete", "alice")
 	f.Sh(t, alice+" user add laptop --role admin\n"+alice+" token create --ttl 1h\n"+
 		"skep user add bob; skep token create --ttl 2h\n"+alice+" deploy --name bot --wait --resolve-image never - <<E\n"+
 		"services: {api: {image: '"+testimage.V1+"', command: [pause], deploy: {labels: {skep.api: viewer}, update_config: {monitor: 1s}}}}\nE")

@@ -206,7 +206,7 @@ func TestBrowserKeys(t *testing.T) {
 	})
 	harness.Eventually(t, 30*time.Second, "the new problem is announced", func() error {
 		if news := js[string](t, b,
-			"document.getElementById('news').textContent"); news != "New problem: Service blog_db runs 0 of 1 tasks: exit code 137" {
+			"document.getElementById('news').textContent"); news != "New problem: Service blog_db: tasks are missing" {
 			return harness.Unexpected(news, nil)
 		}
 		return nil

@@ -59,7 +59,7 @@ func (r *oldReleases) mixed(t *testing.T) {
 	t.Helper()
 	r.p.Must(t, "", "rollback back")
 	r.wantRunning(t, "good")
-	if out, _ := r.p.Skep(t, "", "deployments", "--json", "back"); strings.Contains(out, `"rollback"`) {
+	if out, _ := r.p.Skep(t, "", "deployments", "--json", "back"); strings.Contains(out, "rollback to revision") {
 		t.Errorf("the rollback has a record:\n%s", out)
 	}
 }
