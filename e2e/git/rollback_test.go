@@ -189,3 +189,27 @@ func (f *forge) leaderOtherThan(t *testing.T, node string) string {
 	}
 	return leader
 }
+
+// TestWayBackAfterRestart restarts a crashing commit, as people do, and then follows the advice.
+func TestWayBackAfterRestart(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	const file = `services:
+  web: {image: IMAGE, command: [%s], volumes: [data:/data], deploy: {update_config: {monitor: 2s}, rollback_config: {monitor: 1s}}}
+volumes: {data: {}}`
+	f := emptyForge(t, 0)
+	url, credentials := f.ServeHTTPS(t)
+	good := f.Push(t, "Good", "compose.yaml", fmt.Sprintf(file, "serve"))
+	f.Sh(t, "skep git add shop "+url+credentials)
+	bad := f.Push(t, "Crash", "compose.yaml", fmt.Sprintf(file, "exit, '1'"))
+	f.WantFailure(t, "skep git sync shop", "shop_web is still broken: to return, run `skep rollback shop 1`")
+	f.WantFailure(t, "skep restart shop_web")
+	f.Want(t, "skep git ls shop", "an incomplete rollout of "+bad)
+
+	f.Sh(t, "skep rollback shop 1")
+	out := f.Want(t, "skep git ls shop; skep status || true; skep deployments shop", "The stack runs "+good, "undone")
+	if strings.Contains(out, "still broken") || strings.Contains(out, "rolled back by hand") {
+		t.Error("the stack is not reported as it runs")
+	}
+	f.Sh(t, "skep env set shop UNUSED=1; skep env apply shop")
+}

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -140,14 +137,12 @@ func isCompleteDeployment(r history.StackRevision) bool {
 	return !r.Incomplete && r.Message != "" && r.Message != history.RollbackMessage
 }
 
-// servesSame reports whether two revisions differ only in their jobs and migrations.
+// servesSame reports whether two revisions differ only in restarts, and in their jobs and migrations.
 func servesSame(a, b history.StackRevision) bool {
 	serving := func(r history.StackRevision) []*api.ServiceSpec {
 		return slices.DeleteFunc(slices.Clone(r.Specs), workload.RunsToCompletion)
 	}
-	return slices.EqualFunc(serving(a), serving(b), func(x, y *api.ServiceSpec) bool {
-		return proto.Equal(specdiff.Normal(x), specdiff.Normal(y))
-	})
+	return slices.EqualFunc(serving(a), serving(b), history.SameButRestart)
 }
 
 // CurrentMessage returns the message of the newest complete deployment that a stack's services match, or "".

@@ -107,12 +107,22 @@ func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
 	return "its job " + name + " cannot start: " + why
 }
 
+// CurrentStatus is PublicStatus without the claim that services are still broken, once a rollback has repaired them.
+func CurrentStatus(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitStatus {
+	status := PublicStatus(r.GetStatus())
+	d := deployments.SummaryOf(s.Whole(), r.GetSource().GetStack(), status.GetSummaryId())
+	if status.GetError() != "" && len(d.GetBroken()) > 0 && deployments.BrokenText(d) == "" {
+		status.Error = deployments.Explain(d)
+	}
+	return status
+}
+
 // Describe returns what users see of a record, except for its deploy key.
 func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	now := runningOf(s, r)
 	info := &skepv1.GitInfo{
 		Source: PublicSource(r.GetSource()), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(),
-		Status: PublicStatus(r.GetStatus()), Job: JobName(r.GetSource().GetStack()), JobError: JobError(s, r), Running: now.text,
+		Status: CurrentStatus(s, r), Job: JobName(r.GetSource().GetStack()), JobError: JobError(s, r), Running: now.text,
 		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(), HasHook: r.GetHookDigest() != "",
 		RollsBack: r.GetRollsBack(), Protect: r.GetProtect(),
 	}
@@ -136,10 +146,14 @@ func deployedText(s *store.Snapshot, r *skepv1.GitRecord, now running) string {
 	case current != status.GetDeployedMessage() && (current == "" || now.isMixed):
 		text = "deployed, and changed by hand since"
 	}
-	if variables.Version(s, stack) != status.GetVariables() {
-		text += "; `skep env apply " + stack + "` applies the changed variables"
+	switch {
+	case variables.Version(s, stack) == status.GetVariables():
+		return text
+	case len(summaries) > 0 && summaries[0].GetRollback() != nil:
+		return text + "; the stored variables have changed, and the next deployment applies them: if one was the reason for the rollback, " +
+			"restore it with `skep env rollback " + stack + " NAME`"
 	}
-	return text
+	return text + "; `skep env apply " + stack + "` applies the changed variables"
 }
 
 func hasServices(s *store.Snapshot, stack string) bool {
@@ -161,8 +175,6 @@ func summary(info *skepv1.GitInfo, deployed string) string {
 		return Blocked(info.GetSource().GetStack(), status)
 	case status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return "deploying " + Message(status.GetAttempted())
-	case status.GetApply() != nil && !status.GetApply().GetEnded():
-		return "applying the variables"
 	case status.GetApply() != nil && !status.GetApply().GetEnded():
 		return "applying the variables"
 	case status.GetFetchError() != "":

@@ -55,7 +55,7 @@ func (e *evaluation) isCommitWithinGrace(status *skepv1.GitStatus) bool {
 
 // commitText says why the last commit of a stack does not run, and what does.
 func (e *evaluation) commitText(r *skepv1.GitRecord) string {
-	text := gitsource.Failure(r.GetStatus())
+	text := gitsource.Failure(gitsource.CurrentStatus(e.State, r))
 	if e.OmitOutput && r.GetStatus().GetState() != skepv1.GitStatus_HELD { // the error may quote a build or any task
 		text = gitsource.Verdict(r.GetStatus())
 	}

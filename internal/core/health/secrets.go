@@ -8,10 +8,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/variables"
 )
 
@@ -33,11 +35,14 @@ func (e *evaluation) rotationAdvice(v *service) string {
 		if !slices.ContainsFunc(v.record.GetSpec().GetTask().GetContainer().GetSecrets(), isSame) {
 			continue
 		}
-		step := variables.RestoreAdvice(e.State, former)
+		step, deploy := variables.RestoreAdvice(e.State, former), "deploy again"
+		if stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations()); gitsource.Records().Resource(e.State, stack) != nil {
+			deploy = "run `skep env apply " + stack + "`" // the newest commit may not be the one that works
+		}
 		if step == "" {
-			step = "deploy again: its variable has the earlier value"
+			step = deploy + ": its variable has the earlier value"
 		} else if variables.Fills(e.State, former) {
-			step += ", and deploy again"
+			step += ", and " + deploy
 		}
 		return "if the new value of secret " + name + " is the cause, " + step
 	}

@@ -20,11 +20,16 @@ type Change struct {
 	IsNew bool
 }
 
-// ChangesOf returns the changes of some stack revisions that no later one has superseded, by name.
+// ChangesOf returns the changes of some stack revisions that no later one has superseded, by name. A restart
+// supersedes nothing.
 func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Change) {
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
-		if known := Of(s, m.GetServiceId()); len(known) > 0 && slices.Contains(revisions, known[0].stack) {
+		known := Of(s, m.GetServiceId())
+		for len(known) > 1 && !slices.Contains(revisions, known[0].stack) && isRestart(known[1], known[0]) {
+			known = known[1:]
+		}
+		if len(known) > 0 && slices.Contains(revisions, known[0].stack) {
 			list = append(list, Change{
 				Name: known[0].Spec.GetAnnotations().GetName(), Service: s.Service(m.GetServiceId()), IsNew: known[0].Number == 1,
 			})
@@ -32,6 +37,20 @@ func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Chan
 	}
 	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Name, b.Name) })
 	return list
+}
+
+// isRestart reports whether a revision has only restarted the tasks of the one before it.
+func isRestart(before, r Revision) bool {
+	return r.Spec.GetTask().GetForceUpdate() > before.Spec.GetTask().GetForceUpdate() && SameButRestart(before.Spec, r.Spec)
+}
+
+// SameButRestart is Same for specs that may differ in a restart.
+func SameButRestart(a, b *api.ServiceSpec) bool {
+	if a.GetTask().GetForceUpdate() != b.GetTask().GetForceUpdate() {
+		a = model.Clone(a)
+		a.Task.ForceUpdate = b.GetTask().GetForceUpdate()
+	}
+	return Same(a, b)
 }
 
 // RolledBackFrom returns the names of the services whose changes in some stack revisions were rolled back

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/restartdelay"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // Grace returns how long a task may take to stop before it is killed.
@@ -84,6 +85,29 @@ func (w *work) restartable(s *slot, i *item) bool {
 	}
 	most := i.GetSpec().GetRestart().GetMaxAttempts()
 	return most == 0 || workload.StopReasonOf(i.Task) != "" || w.attempts(s, i) < most
+}
+
+// attemptsAfterAbandon is how often a job is tried after its previous rollout was abandoned. A deployment allows as many.
+const attemptsAfterAbandon = 3
+
+// abandonAgain stops a job that fails again after a restart, which has no deployment to do that.
+func (w *work) abandonAgain() {
+	all, spec := w.rollouts.GetRollouts(), w.service.GetSpec()
+	followsAbandoned := len(all) > 1 && all[len(all)-2].GetAbandoned()
+	if !followsAbandoned || !workload.RunsToCompletion(spec) || spec.GetTask().GetRestart().GetMaxAttempts() > 0 {
+		return
+	}
+	for _, s := range w.slots(spec.GetGlobal() != nil || spec.GetGlobalJob() != nil) {
+		own := slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
+			return !rollout.Owns(w.rollout, i.Task) || i.GetJobIteration().GetIndex() != w.service.GetJobStatus().GetJobIteration().GetIndex()
+		})
+		if slices.ContainsFunc(own, completedTask) {
+			continue
+		}
+		if len(slices.DeleteFunc(own, func(i *item) bool { return !i.failedOrRejected() })) >= attemptsAfterAbandon {
+			rollout.Abandon(w.rollout)
+		}
+	}
 }
 
 // dropAbandonedAttempts removes the tasks of an abandoned rollout that wait for their restart delay.

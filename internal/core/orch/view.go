@@ -93,6 +93,7 @@ func Decide(v View, now time.Time) model.Plan {
 	w := newWork(v, now)
 	w.loadRollouts()
 	w.admitStarted()
+	w.abandonAgain()
 	w.dropAbandonedAttempts()
 	switch {
 	case v.Service == nil:

@@ -160,11 +160,7 @@ func differs(a, b *api.ServiceSpec) bool {
 	if a == nil || b == nil {
 		return a != b
 	}
-	if a.GetTask().GetForceUpdate() != b.GetTask().GetForceUpdate() {
-		a = model.Clone(a)
-		a.Task.ForceUpdate = b.GetTask().GetForceUpdate()
-	}
-	return !history.Same(a, b)
+	return !history.SameButRestart(a, b)
 }
 
 func specNamed(specs []*api.ServiceSpec, name string) *api.ServiceSpec {

@@ -356,7 +356,7 @@ func TestServiceActions(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	do("resume", nil, "the other tasks are replaced", "update paused by")
-	do("undo", nil, "Roll back the update of web", "docker service rollback web")
+	do("undo", nil, "Roll back to revision", "skep rollback web")
 	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:2" {
 		t.Errorf("after the rollback the image is %s", got)
 	}

@@ -65,7 +65,7 @@ func actions() []action {
 		{"image", "Change image", normal, update, planImage},
 		{"environment", "Environment", normal, update, planEnvironment},
 		{"restart", "Restart", normal, update, planRestart},
-		{"undo", "Roll back", normal, update, planUndo},
+		{"undo", "Roll back", normal, "POST /skep/v1/services/{id}/return", planUndo},
 		{"hold", "Pause update", normal, pause, planPause("pause", "Pause the update of",
 			"no further task is replaced until the update is resumed")},
 		{"resume", "Resume update", normal, resume, planPause("resume", "Resume the update of", "the other tasks are replaced")},

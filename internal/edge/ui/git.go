@@ -3,6 +3,7 @@ package ui
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -10,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -87,10 +89,18 @@ func (v *view) commitButtons(stack, place string) toolbar {
 	switch status := gitsource.Records().Get(v.s, stack).GetStatus(); {
 	case status.GetState() == skepv1.GitStatus_HELD:
 		return toolbar{v.button("accept", "stack", stack).as("Accept", place)}
-	case status.GetError() != "" && status.GetState() != skepv1.GitStatus_DEPLOYING:
-		return toolbar{v.button("sync", "stack", stack).as("Retry", place)}
+	case status.GetError() == "" || status.GetState() == skepv1.GitStatus_DEPLOYING:
+		return nil
+	case deployments.BrokenText(deployments.SummaryOf(v.s, stack, status.GetSummaryId())) != "":
+		if advice := rollback.Advise(v.s, rollback.Request{Stack: stack}); advice.Revision != 0 { // trying the commit again would not help
+			form := []string{"stack", stack, "revision", strconv.FormatUint(advice.Revision, 10)}
+			if advice.Secrets {
+				form = append(form, secretsField, "on")
+			}
+			return toolbar{v.button("stackback", form...).as("Roll back", cmp.Or(place, "commit"))}
+		}
 	}
-	return nil
+	return toolbar{v.button("sync", "stack", stack).as("Retry", place)}
 }
 
 // gitButtons returns the actions of a stack that follows a branch, and nil for any other.

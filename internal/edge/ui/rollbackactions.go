@@ -61,6 +61,18 @@ func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	return p, nil
 }
 
+// planUndo rolls the update of a service back, to the revision that status advises.
+func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if service := s.Service(s.IDByName(model.Services, form.Get("service"))); service != nil && form.Get("revision") == "" {
+		form.Set("revision", strconv.FormatUint(rollback.Advise(s, rollback.Request{Service: service}).Revision, 10))
+	}
+	return planBack(ctx, c, form)
+}
+
 // revisionOf returns the revision that a form names, or 0 for the last one that ran.
 func revisionOf(form url.Values) (uint64, error) {
 	number, err := strconv.ParseUint(cmp.Or(form.Get("revision"), "0"), 10, 64)

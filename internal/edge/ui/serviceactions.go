@@ -161,28 +161,6 @@ func planRestart(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	return c.planUpdate(ctx, s, p)
 }
 
-// planUndo rolls the update of a service back.
-func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	s, p, err := c.serviceOf(ctx, form, "Roll back the update of")
-	if err != nil {
-		return nil, err
-	}
-	if s.PreviousSpec == nil {
-		return p, model.Errorf(model.Precondition, "the swarm does not know what %s was before", s.Spec.Name)
-	}
-	p.Command = "docker service rollback " + s.Spec.Name
-	present := s.Spec
-	s.Spec = *s.PreviousSpec
-	p, err = c.planUpdate(ctx, s, p)
-	if p.Apply != nil {
-		p.Apply = func(ctx context.Context) (string, error) {
-			_, err := c.ServiceUpdate(ctx, s.ID, client.ServiceUpdateOptions{Version: s.Version, Spec: present, Rollback: "previous"})
-			return "", err
-		}
-	}
-	return p, err
-}
-
 // rolloutOf returns the current rollout of a service that the caller can see, or nil if this manager does not know it.
 func (c *caller) rolloutOf(serviceID string) *skepv1.Rollout {
 	at, err := c.follow()
