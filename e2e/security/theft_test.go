@@ -47,6 +47,7 @@ func TestStolenManager(t *testing.T) {
 	if strings.Contains(status, "node CA") {
 		t.Error("status lists the node CA, which has been replaced")
 	}
+	f.WantFailure(t, "skep volume target move offsite "+f.ServerDir+"/backups-2 --key recovery-1.key", "has that recovery key already")
 	f.Sh(t, f.Commands(t, credentialsPage, "2. Move the backups"))
 	oldBackups := f.Sh(t, "cd "+f.ServerDir+"; find backups-1 -type f -path '*/snapshots/*' | sort")
 	f.Sh(t, "mv alice.dockercontext stolen.dockercontext")

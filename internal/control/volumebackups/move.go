@@ -68,6 +68,9 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 	switch {
 	case target.GetLocation() == old.GetLocation():
 		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one", old.GetName())
+	case target.GetRecoveryKey() == old.GetRecoveryKey():
+		return nil, model.Errorf(model.Exists, "backup target %s has that recovery key already: write a new one to another file with -o",
+			old.GetName())
 	case isRestoring || recoveries.Get(s) != nil:
 		return nil, model.Errorf(model.Precondition, "backup target %s is needed for a restore or a recovery: "+
 			"wait until `skep status` shows none", old.GetName())

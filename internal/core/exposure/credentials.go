@@ -1,7 +1,6 @@
 package exposure
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -88,7 +87,8 @@ func credentialsOf(s *store.Snapshot) []Credential {
 		list.add(ClientSecret, p.GetName(), []byte(signin.SecretOf(s, p)))
 	}
 	for _, r := range (store.Collection[*skepv1.NotifyRecord]{Kind: model.NotifyKind}).List(s, "") { // package notify imports health
-		list.add(Notification, r.GetTarget().GetName(), notificationSecrets(r.GetTarget())...)
+		t := r.GetTarget()
+		list.add(Notification, t.GetName(), []byte(t.GetUrl()), []byte(t.GetKey()), []byte(t.GetHeartbeatUrl()))
 	}
 	for _, login := range logins.All(s) {
 		list.add(RegistryLogin, login.GetRegistry(), []byte(login.GetPassword()))
@@ -105,11 +105,6 @@ func credentialsOf(s *store.Snapshot) []Credential {
 		}
 	}
 	return list
-}
-
-// notificationSecrets returns what permits sending to a target. If it has a key, its URL is only an address.
-func notificationSecrets(t *skepv1.NotifyTarget) [][]byte {
-	return [][]byte{[]byte(cmp.Or(t.GetKey(), t.GetUrl())), []byte(t.GetHeartbeatUrl())}
 }
 
 func httpsCredentials(s *store.Snapshot) []Credential {

@@ -129,7 +129,8 @@ func (e *environments) warnOfExposedSecrets(stack *Stack) {
 					continue
 				}
 				w := warning.Warning{Code: warning.VariableExposed, Text: fmt.Sprintf("%s has the value of the secret variable %s, "+
-					"which viewers can read there: %s", x.where, names[value], strings.ReplaceAll(x.safeWay, "NAME", names[value]))}
+					"which viewers can read there: %s. If it has been deployed, also choose a new value", x.where, names[value],
+					strings.ReplaceAll(x.safeWay, "NAME", names[value]))}
 				service.Warnings = append(service.Warnings, warning.Warning{Code: w.Code, Text: w.String()})
 			}
 		}

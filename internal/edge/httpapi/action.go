@@ -12,14 +12,18 @@ func (r *Route) Action() string {
 	case "read", "set":
 	case "left":
 		verb = "leave"
+	case "began":
+		verb = "begin"
+	case "took":
+		verb = "take"
 	case "built":
 		verb = "build"
 	case "applied", "copied":
 		verb = strings.TrimSuffix(verb, "ied") + "y"
-	case "planned", "stopped", "tagged", "committed":
+	case "planned", "skipped", "stopped", "tagged", "committed":
 		verb = verb[:len(verb)-len("ned")]
-	case "changed", "created", "disabled", "enabled", "freed", "moved", "paused", "promoted", "rebalanced",
-		"released", "removed", "renamed", "restored", "resumed", "revoked",
+	case "changed", "created", "deleted", "disabled", "enabled", "freed", "moved", "paused", "promoted", "rebalanced",
+		"released", "removed", "renamed", "replaced", "restored", "resumed", "revoked",
 		"rotated", "saved", "stored", "unpaused", "updated", "upgraded":
 		verb = strings.TrimSuffix(verb, "d")
 	default:

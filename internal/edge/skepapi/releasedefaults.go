@@ -18,7 +18,7 @@ func (a *API) releaseDefaultsEndpoints() []Endpoint {
 		}, skepv1.NewReleaseDefaultsClient, skepv1.ReleaseDefaultsClient.GetDefaultsRelease,
 			func(r *http.Request, req *skepv1.GetDefaultsReleaseRequest) { req.Details = httpapi.Bool(r, "details") }),
 		forward(a, Endpoint{
-			Pattern: "POST /skep/v1/release-defaults", Role: users.Admin, Summary: "choose the defaults of a release",
+			Pattern: "POST /skep/v1/release-defaults", Role: users.Admin, Summary: "set the defaults of a release",
 			Doc: "Gives the swarm the defaults of a release. Its stacks get them with their next deployments.",
 		}, skepv1.NewReleaseDefaultsClient, skepv1.ReleaseDefaultsClient.SetDefaultsRelease,
 			func(r *http.Request, req *skepv1.DefaultsRelease) { authz.SetObject(r, req.GetRelease()) }),

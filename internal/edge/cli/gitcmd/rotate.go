@@ -21,7 +21,7 @@ func rotateCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Replace the credential with which a stack reads its repository. All settings stay, and so do the webhook, a
 pause, a rollback and a held or failed commit. Only admins can do so.
 
-For an HTTPS URL, give the new token. The command fails if the stack cannot read its branch with it.
+For an HTTPS URL, give the new token. The command stores it, and then fails if the server refuses it.
 
 For an SSH URL, the swarm generates a new deploy key. No commit is deployed until you have added it to the
 repository. skep git ls STACK shows it again.

@@ -63,7 +63,7 @@ target, with --key.`,
 	}
 	c.Flags().StringVar(&target.Secret, "secret", "", "the secret with the credentials for the server (default: the current one)")
 	c.Flags().StringVarP(&out, "output", "o", "", "file to write a new recovery key to")
-	c.Flags().StringVar(&keyFile, "key", "", "file with an existing recovery key; - is standard input")
+	c.Flags().StringVar(&keyFile, "key", "", "file with the new recovery key, if you have one; - is standard input")
 	c.MarkFlagsMutuallyExclusive("output", "key")
 	return c
 }
