@@ -197,7 +197,7 @@ func TestWayBackAfterRestart(t *testing.T) {
 	const file = `services:
   web: {image: IMAGE, command: [%s], volumes: [data:/data], deploy: {update_config: {monitor: 2s}, rollback_config: {monitor: 1s}}}
 volumes: {data: {}}`
-	f := emptyForge(t, 0)
+	f := emptyForge(t, 1)
 	url, credentials := f.ServeHTTPS(t)
 	good := f.Push(t, "Good", "compose.yaml", fmt.Sprintf(file, "serve"))
 	f.Sh(t, "skep git add shop "+url+credentials)

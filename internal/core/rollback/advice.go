@@ -42,11 +42,11 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		}
 		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number}
 		plan := sc.plan(at)
-		if d == otherSpecs && plan.Changes() {
+		if d == otherSpecs && plan.changesSpecs() {
 			return advice
 		}
 		withValues := *sc
-		if withValues.Secrets, advice.Secrets = true, true; sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).Changes() {
+		if withValues.Secrets, advice.Secrets = true, true; sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).changesSpecs() {
 			return advice
 		}
 		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool { return step.Stays && hasFailed(s, step.Service) })
@@ -55,6 +55,11 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		}
 	}
 	return Advice{}
+}
+
+// changesSpecs reports whether a plan does more than resume rollouts, which would fail again.
+func (p *Plan) changesSpecs() bool {
+	return slices.ContainsFunc(p.Steps, func(step *Step) bool { return step.Writes && differs(step.Service.GetSpec(), step.Spec) })
 }
 
 // hasDeployedValues reports whether a deployment has given a secret another value than it had in a revision.

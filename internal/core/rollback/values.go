@@ -81,8 +81,12 @@ func undoesFailedRotation(s *store.Snapshot, service *api.Service, earlier *api.
 // addFailedValues adds the keys of the values that have failed in a service since it had an earlier spec.
 func addFailedValues(failed map[string]bool, s *store.Snapshot, service *api.Service, earlier *api.ServiceSpec) {
 	var names []string
-	if undoesFailedRotation(s, service, earlier) && hasFailed(s, service) {
-		names = history.NewValues(earlier, service.GetSpec())
+	if FailedRotation(s, service) && hasFailed(s, service) {
+		// The previous spec is the last that has worked. An earlier one may have a value that was replaced for a reason.
+		outdated := history.NewValues(earlier, service.GetPreviousSpec())
+		names = slices.DeleteFunc(history.NewValues(service.GetPreviousSpec(), service.GetSpec()), func(name string) bool {
+			return slices.Contains(outdated, name)
+		})
 	}
 	hasReturned := rollout.CurrentOf(s, service).GetKind() == rollout.AutomaticRollback
 	for _, r := range secretsOf(earlier) {

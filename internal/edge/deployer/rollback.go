@@ -32,6 +32,11 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	var refusal error
 	var names []string
 	var touched []*api.Service
+	observe := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
+		names = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
+		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary, v.run)
+		return nil
+	}
 	start := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
 		if !v.outcome.IsFailureElsewhere && rollsBack(tx.Snapshot(), summary) {
 			if err := stackrollback.Undo(ctx, tx, summary, v.run, refusal); err != nil {
@@ -39,9 +44,7 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 				return err
 			}
 		}
-		names = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
-		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary, v.run)
-		return nil
+		return observe(tx, summary)
 	}
 	err := d.change(ctx, p, start)
 	if refusal != nil {
@@ -53,8 +56,15 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	if err != nil || len(names) == 0 {
 		return v, err
 	}
+	var failures iter.Seq2[string, error]
+	for known := 0; len(names) > known; { // another service may fail and roll itself back meanwhile
+		known, failures = len(names), d.awaitRecovery(ctx, v.run, touched)
+		if err := d.change(ctx, p, observe); err != nil {
+			return v, err
+		}
+	}
 	v.state = deployments.RolledBack
-	for name, err := range d.awaitRecovery(ctx, v.run, touched) {
+	for name, err := range failures {
 		v.state, v.down = deployments.Failed, append(v.down, name)
 		if slices.Contains(names, name) {
 			v.reason += "\nthe rollback has not succeeded either: " + err.Error()

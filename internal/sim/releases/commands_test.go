@@ -39,6 +39,8 @@ func TestRandomReleases(t *testing.T) { sequences.Reduced(slow.Pick(1, 2)).Run(t
 func TestFoundSequences(t *testing.T) {
 	// A return to a failed revision that still had its tasks succeeded by being scaled to zero.
 	playSequence(t, 202612340002, 212, map[string]int{})
+	// A rollback passes over a restart that has not succeeded, and stops its tasks at once.
+	playSequence(t, 1799060276, 40210, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

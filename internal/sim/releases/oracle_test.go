@@ -301,7 +301,7 @@ func (o *oracle) runsSomewhere(slot uint64) bool {
 // stopped by a rollback at any time, and so may a canary, which is such a task even if only a secret has changed.
 func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	image := t.GetSpec().GetContainer().GetImage()
-	if !o.succeeded[image] || image == imageOf(o.service) || workload.IsCanary(t) {
+	if !o.succeeded[image] || image == imageOf(o.service) || workload.IsCanary(t) || o.isOfUnprovenRestart(t) {
 		return
 	}
 	retry := slices.Contains(o.failedIn[t.GetSlot()], imageOf(o.service)) // as when the old task has returned with its node
@@ -328,6 +328,20 @@ func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	case ready < workload.MinReady(o.labels) && switching+down > 0 && o.parallelism == 1:
 		o.violation("slot %d was taken out of service, which leaves %d ready while others are down", t.GetSlot(), ready)
 	}
+}
+
+// isOfUnprovenRestart reports whether a user's rollback has overtaken the rollout of a task before that had succeeded. Its
+// image has, if that rollout was a restart or a rotation.
+func (o *oracle) isOfUnprovenRestart(t *api.Task) bool {
+	current := o.progress().GetRollout()
+	if current.GetKind() != skepv1.Rollout_KIND_RESTORE {
+		return false
+	}
+	p, err := o.history.GetRollout(o.Context(), &skepv1.GetRolloutRequest{ServiceId: o.serviceID, Id: current.GetId() - 1})
+	if err != nil {
+		o.Fatal(err)
+	}
+	return !p.GetRollout().GetStable() && t.GetSpecVersion().GetIndex() >= p.GetRollout().GetFirstSpecVersion()
 }
 
 // checkVerdicts checks that a verdict never changes, that a bad release never succeeds, and that an automatic rollback

@@ -30,6 +30,13 @@ const (
 // TestRandomStacks plays a quarter of -sequences, since each takes almost a second.
 func TestRandomStacks(t *testing.T) { sequences.Reduced(slow.Pick(4, 20)).Run(t, playStack) }
 
+// TestFoundStacks repeats sequences that have shown a fault. They depend on the list of commands.
+func TestFoundStacks(t *testing.T) {
+	slow.Skip(t)
+	playStack(t, 1799060276, 21, map[string]int{})  // after two wrong passwords, the advice kept the second
+	playStack(t, 1799060276, 123, map[string]int{}) // a service that rolled itself back late was called broken
+}
+
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

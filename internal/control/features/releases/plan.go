@@ -396,9 +396,11 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
-		if r := rollout.CurrentOf(t.before, old); r.GetAbandoned() {
+		switch r := rollout.CurrentOf(t.before, old); {
+		case t.rollback: // which neither runs a job that it keeps, nor leaves a rollout paused
+		case r.GetAbandoned():
 			step.Note = "it is unchanged, but runs again, because its last deployment has failed"
-		} else if r.GetPaused() {
+		case r.GetPaused():
 			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}
 		noteDefaults(step, old.GetSpec(), spec)

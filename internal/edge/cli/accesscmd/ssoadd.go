@@ -48,8 +48,8 @@ files, and another issuer or client ID revokes their certificates. skep sso rota
 Some providers send groups only with --scope groups. Google, Entra ID, GitLab and Keycloak refuse that scope.`,
 		Example: `  skep sso add github --issuer https://token.actions.githubusercontent.com
   skep sso add gitlab --issuer https://gitlab.com
-  skep sso add corp --issuer https://id.example.com --client-id skep
-  skep sso add google --issuer https://accounts.google.com --client-id ID --client-secret-file secret`,
+  skep sso add google --issuer https://accounts.google.com --client-id ID --client-secret-file secret
+  skep sso add corp --issuer https://id.example.com --client-id skep`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			p.Name = given[0]

@@ -100,7 +100,8 @@ To replace the credentials, run skep secret rotate.`,
 	c.Flags().StringVarP(&out, "output", "o", "", "file to write a new recovery key to")
 	c.Flags().StringVar(&keyFile, "key", "", "file with an existing recovery key; - is standard input")
 	c.Flags().BoolVar(&target.Swarm, "swarm", false, "also back up the swarm's own state there: daily, and after a secret or variable changes")
-	c.Flags().BoolVar(&target.All, "all", false, "back up the state and all data there, without labels; --all=false --swarm keeps only the state")
+	c.Flags().BoolVar(&target.All, "all", false,
+		"back up the state and all data there, without labels; --all=false --swarm keeps only the state")
 	c.MarkFlagsMutuallyExclusive("output", "key")
 	return c
 }
