@@ -35,6 +35,9 @@ func Advise(s *store.Snapshot, req Request) Advice {
 	if err != nil {
 		return Advice{}
 	}
+	if spec := req.Service.GetSpec(); spec != nil && sc.hasDefaults() && runsWhenWritten(spec) && !asksToRerun(spec) {
+		return Advice{} // its earlier version may refuse the newer schema
+	}
 	suspect := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == req.Revision })
 	for at, d := sc.next(max(sc.current, suspect) + 1); at >= 0; at, d = sc.next(at + 1) {
 		if sc.wasRolledBackFrom(at) {

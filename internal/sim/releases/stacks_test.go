@@ -35,6 +35,7 @@ func TestFoundStacks(t *testing.T) {
 	slow.Skip(t)
 	playStack(t, 1799060276, 21, map[string]int{})  // after two wrong passwords, the advice kept the second
 	playStack(t, 1799060276, 123, map[string]int{}) // a service that rolled itself back late was called broken
+	playStack(t, 1799060276, 346, map[string]int{}) // status advised to run an earlier migration
 }
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
