@@ -29,8 +29,7 @@ func dockerMentions() map[string][]string {
 		"internal/node/join.go":                      {"docker swarm join-token", "docker node rm"},
 		"internal/worker/dataplane/kernel/switch.go": {"docker swarm leave"},
 		// Docker's rollback returns to the previous spec, which need not be in the history.
-		"internal/core/rollback/target.go":   {"docker service rollback"},
-		"internal/edge/ui/serviceactions.go": {"docker service rollback"},
+		"internal/core/rollback/target.go": {"docker service rollback"},
 		// Volumes with a driver or options, and cluster volumes.
 		"internal/control/volumemover/remove.go":                    {"docker volume rm"},
 		"internal/edge/cli/servicecmd/clustervolume.go":             {"docker volume rm"},

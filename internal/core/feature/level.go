@@ -198,12 +198,13 @@ func Levels() []LevelSpec {
 	}
 }
 
-// ReportedFields returns the fields of the state that LevelBase did not have and that only describe a status, by their
-// full names. Every manager keeps them, and none depends on them, so they need no level.
+// ReportedFields returns the fields of the state that LevelBase did not have and that only describe a status or an
+// author, by their full names. Every manager keeps them, and none depends on them, so they need no level.
 func ReportedFields() []protoreflect.FullName {
 	return []protoreflect.FullName{
 		"docker.swarmkit.v1.TaskStatus.reason", "docker.swarmkit.v1.NodeStatus.reason",
 		"skep.v1.StatusReason.codes", "skep.v1.StatusReason.subject", "skep.v1.StatusReason.checksum", "skep.v1.StatusReason.output",
+		"skep.v1.JoinToken.made_by",
 	}
 }
 
