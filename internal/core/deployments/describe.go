@@ -89,10 +89,9 @@ func RollbackLabel(d *skepv1.DeploymentSummary) string {
 }
 
 // BrokenText says which services a failed deployment has left broken, and how to return. It is "" if that is unknown, or
-// if a fix or a rollback of the stack has followed.
+// if a fix or a rollback has succeeded since.
 func BrokenText(d *skepv1.DeploymentSummary) string {
-	isUndone := d.GetUndoneBy() != "" && d.GetUndoneService() == ""
-	if len(d.GetBroken()) == 0 || d.GetRepaired() || isUndone {
+	if len(d.GetBroken()) == 0 || d.GetRepaired() {
 		return ""
 	}
 	text := "service " + d.GetBroken()[0] + " is still broken"

@@ -91,9 +91,11 @@ func MarkRepaired(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary) e
 	}
 	isEarlier, only := false, d.GetRollback().GetService()
 	for _, other := range Summaries(tx.Snapshot(), d.GetStack()) {
-		isCovered := only == "" || slices.Equal(other.GetBroken(), []string{only})
+		isCovered := only == "" || slices.Contains(other.GetBroken(), only)
 		if isEarlier && isCovered && len(other.GetBroken()) > 0 && !other.GetRepaired() {
-			other.Repaired = true
+			if other.Repaired = only == "" || len(other.GetBroken()) == 1; !other.GetRepaired() {
+				other.Broken = slices.DeleteFunc(other.GetBroken(), func(name string) bool { return name == only })
+			}
 			if err := PutSummary(tx, random, other); err != nil {
 				return err
 			}

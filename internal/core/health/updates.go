@@ -68,7 +68,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 // rollbackCommand returns the command that undoes the unfinished rollout of a service, or "" if none would.
 func (e *evaluation) rollbackCommand(v *service) string {
 	req := rollback.Request{Service: v.record}
-	if plan, err := rollback.For(e.State, req); err == nil && !plan.UndoesRollback && !rollout.Returns(v.rollout) {
+	if plan, err := rollback.For(e.State, req); err == nil && !plan.IsInadvisable && !rollout.Returns(v.rollout) {
 		return "skep rollback SERVICE"
 	}
 	return rollback.Advise(e.State, req).Command()

@@ -25,17 +25,21 @@ type Change struct {
 func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Change) {
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
-		known := Of(s, m.GetServiceId())
-		for len(known) > 1 && !slices.Contains(revisions, known[0].stack) && isRestart(known[1], known[0]) {
-			known = known[1:]
-		}
-		if len(known) > 0 && slices.Contains(revisions, known[0].stack) {
+		if known := withoutRestarts(Of(s, m.GetServiceId()), revisions); len(known) > 0 && slices.Contains(revisions, known[0].stack) {
 			list = append(list, Change{
 				Name: known[0].Spec.GetAnnotations().GetName(), Service: s.Service(m.GetServiceId()), IsNew: known[0].Number == 1,
 			})
 		}
 	}
 	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// withoutRestarts drops the restarts at the beginning of a list, unless they belong to some stack revisions.
+func withoutRestarts(list []Revision, revisions []uint64) []Revision {
+	for len(list) > 1 && !slices.Contains(revisions, list[0].stack) && isRestart(list[1], list[0]) {
+		list = list[1:]
+	}
 	return list
 }
 
@@ -59,7 +63,7 @@ func RolledBackFrom(s *store.Snapshot, stack string, revisions []uint64) (names 
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
 		known := Of(s, m.GetServiceId())
-		if len(known) > 1 && known[0].Who == AutomaticRollback && slices.Contains(revisions, known[1].stack) {
+		if len(known) > 1 && known[0].Who == AutomaticRollback && slices.Contains(revisions, withoutRestarts(known[1:], revisions)[0].stack) {
 			names = append(names, known[0].Spec.GetAnnotations().GetName())
 		}
 	}

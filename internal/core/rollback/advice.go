@@ -32,11 +32,8 @@ func (a Advice) Command() string {
 // Revision, if that is set, and is no release that has been rolled back from.
 func Advise(s *store.Snapshot, req Request) Advice {
 	sc, err := scopeOf(s, req)
-	if err != nil {
+	if err != nil || sc.isMigration() {
 		return Advice{}
-	}
-	if spec := req.Service.GetSpec(); spec != nil && sc.hasDefaults() && runsWhenWritten(spec) && !asksToRerun(spec) {
-		return Advice{} // its earlier version may refuse the newer schema
 	}
 	suspect := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == req.Revision })
 	for at, d := sc.next(max(sc.current, suspect) + 1); at >= 0; at, d = sc.next(at + 1) {
@@ -58,6 +55,13 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		}
 	}
 	return Advice{}
+}
+
+// isMigration reports whether the scope is a job that the rollback of its stack would keep, because its earlier version
+// may refuse the newer schema.
+func (sc *scope) isMigration() bool {
+	spec := sc.Service.GetSpec()
+	return spec != nil && sc.hasDefaults() && runsWhenWritten(spec) && !asksToRerun(spec)
 }
 
 // changesSpecs reports whether a plan does more than resume rollouts, which would fail again.

@@ -52,6 +52,8 @@ func AfterFailure(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.De
 				return slices.Contains(stay, name)
 			})
 			back = append(back, Return{service, secrets})
+		} else if len(stay) == 0 && service.GetSpec().GetTask().GetForceUpdate() != previous.GetTask().GetForceUpdate() {
+			kept = append(kept, &skepv1.KeptService{Name: change.Name, Reason: "its last change is a restart"})
 		}
 	}
 	return back, kept

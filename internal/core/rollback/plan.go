@@ -40,8 +40,8 @@ type Plan struct {
 	// Undone are the revisions of the stack that the rollback undoes. Restored is the one that returns.
 	Undone   []uint64
 	Restored uint64
-	// UndoesRollback is set if the target is a release that has been rolled back from.
-	UndoesRollback bool
+	// IsInadvisable is set if the target is a release that has been rolled back from, or that of a migration.
+	IsInadvisable bool
 
 	advised []string // see howToKeep
 }
@@ -108,7 +108,8 @@ func For(s *store.Snapshot, req Request) (*Plan, error) {
 // plan returns the plan for one of the revisions.
 func (sc *scope) plan(at int) *Plan {
 	target := sc.list[at]
-	plan := &Plan{Revision: target.Number, Message: sc.messageOf(at), Steps: sc.steps(target), UndoesRollback: sc.wasRolledBackFrom(at)}
+	plan := &Plan{Revision: target.Number, Message: sc.messageOf(at), Steps: sc.steps(target)}
+	plan.IsInadvisable = sc.wasRolledBackFrom(at) || sc.isMigration()
 	plan.Undone, plan.Restored = sc.stackNumbers[:at], sc.stackNumbers[at]
 	if sc.Service == nil {
 		sc.keepJobs(plan)

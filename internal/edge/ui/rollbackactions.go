@@ -67,8 +67,17 @@ func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if service := s.Service(s.IDByName(model.Services, form.Get("service"))); service != nil && form.Get("revision") == "" {
-		form.Set("revision", strconv.FormatUint(rollback.Advise(s, rollback.Request{Service: service}).Revision, 10))
+	req := rollback.Request{Service: s.Service(s.IDByName(model.Services, form.Get("service")))}
+	if req.Service == nil || form.Get("revision") != "" {
+		return planBack(ctx, c, form)
+	}
+	advice := rollback.Advise(s, req)
+	if fallback, err := rollback.For(s, req); advice.Revision == 0 && err == nil && fallback.IsInadvisable {
+		return nil, model.Errorf(model.Precondition, "no earlier revision of %s is known to be safe: deploy a fix, or choose one under Revisions",
+			model.NameOf(req.Service))
+	}
+	if form.Set("revision", strconv.FormatUint(advice.Revision, 10)); advice.Secrets {
+		form.Set(secretsField, "on")
 	}
 	return planBack(ctx, c, form)
 }
