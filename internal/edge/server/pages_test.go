@@ -356,8 +356,10 @@ func TestServiceActions(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	do("resume", nil, "the other tasks are replaced", "update paused by")
+	fixture.SucceedRollouts(t, b.state)
+	do("image", url.Values{"image": {"app:3"}}, "app:1 → app:3")
 	do("undo", nil, "Roll back to revision", "skep rollback web")
-	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:2" {
+	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:1" {
 		t.Errorf("after the rollback the image is %s", got)
 	}
 
