@@ -32,7 +32,7 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	var refusal error
 	var names []string
 	var touched []*api.Service
-	observe := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
+	observe := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error { //nolint:unparam // an argument of change
 		names = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
 		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary, v.run)
 		return nil
