@@ -64,15 +64,7 @@ To replace the credentials, run skep secret rotate.`,
 			if err := prepareTarget(c, a, target, location); err != nil {
 				return err
 			}
-			switch {
-			case keyFile != "":
-				target.RecoveryKey, err = a.ReadRecoveryKey(keyFile)
-			case localfile.IsStdout(out):
-				err = errors.New("backups are encrypted: write a new recovery key to a file with -o, or name an existing one with --key")
-			default:
-				target.RecoveryKey, err = writeRecoveryKey(out)
-			}
-			if err != nil {
+			if target.RecoveryKey, err = recoveryKey(a, keyFile, out); err != nil {
 				return err
 			}
 			err = cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddBackupTarget, &skepv1.AddBackupTargetRequest{Target: target}),
@@ -132,6 +124,17 @@ func prepareTarget(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget
 	}
 	_, err = cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListPlaces, false))
 	return err
+}
+
+// recoveryKey returns the key in keyFile, or else a new one that it writes to out.
+func recoveryKey(a *cmdutil.App, keyFile, out string) (string, error) {
+	switch {
+	case keyFile != "":
+		return a.ReadRecoveryKey(keyFile)
+	case localfile.IsStdout(out):
+		return "", errors.New("backups are encrypted: write a new recovery key to a file with -o, or name an existing one with --key")
+	}
+	return writeRecoveryKey(out)
 }
 
 func writeRecoveryKey(path string) (string, error) {

@@ -1,7 +1,6 @@
 package servicecmd
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,7 +9,6 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 )
 
 func targetMoveCommand(a *cmdutil.App) *cobra.Command {
@@ -32,15 +30,7 @@ target, with --key.`,
 			if _, err := backups.ParseLocation(target.GetLocation()); err != nil { // before credentials in it reach the audit log
 				return fmt.Errorf("backup target %s: %w", given[0], err)
 			}
-			switch {
-			case keyFile != "":
-				target.RecoveryKey, err = a.ReadRecoveryKey(keyFile)
-			case localfile.IsStdout(out):
-				err = errors.New("backups are encrypted: write a new recovery key to a file with -o, or name an existing one with --key")
-			default:
-				target.RecoveryKey, err = writeRecoveryKey(out)
-			}
-			if err != nil {
+			if target.RecoveryKey, err = recoveryKey(a, keyFile, out); err != nil {
 				return err
 			}
 			request := cmdutil.With((*skepclient.Client).MoveBackupTarget, &skepv1.AddBackupTargetRequest{Target: target})
