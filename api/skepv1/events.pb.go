@@ -53,7 +53,10 @@ type Event struct {
 	// For the types problem-began and problem-ended: the key of the problem, CODE/NAME. Requires feature level 21.
 	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
 	// For the type problem-ended: how long the problem lasted. Absent if a version before 1.2.0 wrote the event.
-	Lasted        *durationpb.Duration `protobuf:"bytes,15,opt,name=lasted,proto3" json:"lasted,omitempty"`
+	Lasted *durationpb.Duration `protobuf:"bytes,15,opt,name=lasted,proto3" json:"lasted,omitempty"`
+	// For a task that was killed because its node ran out of memory: who held the most, the largest first. Users get only
+	// the services that they may see. Requires feature level 22.
+	MemoryHolders []*MemoryHolder `protobuf:"bytes,16,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +196,13 @@ func (x *Event) GetLasted() *durationpb.Duration {
 	return nil
 }
 
+func (x *Event) GetMemoryHolders() []*MemoryHolder {
+	if x != nil {
+		return x.MemoryHolders
+	}
+	return nil
+}
+
 // EventChunk is the payload of a resource of kind skep.events. Requires feature level 11.
 type EventChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -306,7 +316,7 @@ var File_skep_v1_events_proto protoreflect.FileDescriptor
 
 const file_skep_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x03\n" +
+	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15skep/v1/reasons.proto\"\xc0\x03\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -323,7 +333,8 @@ const file_skep_v1_events_proto_rawDesc = "" +
 	"\x06secret\x18\f \x01(\tR\x06secret\x12\x12\n" +
 	"\x04host\x18\r \x01(\tR\x04host\x12\x18\n" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x121\n" +
-	"\x06lasted\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x06lasted\"g\n" +
+	"\x06lasted\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x06lasted\x12<\n" +
+	"\x0ememory_holders\x18\x10 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"g\n" +
 	"\n" +
 	"EventChunk\x12&\n" +
 	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06events\x12\x14\n" +
@@ -351,17 +362,19 @@ var file_skep_v1_events_proto_goTypes = []any{
 	(*ListEventsResponse)(nil),    // 2: skep.v1.ListEventsResponse
 	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
 	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
+	(*MemoryHolder)(nil),          // 5: skep.v1.MemoryHolder
 }
 var file_skep_v1_events_proto_depIdxs = []int32{
 	3, // 0: skep.v1.Event.time:type_name -> google.protobuf.Timestamp
 	4, // 1: skep.v1.Event.lasted:type_name -> google.protobuf.Duration
-	0, // 2: skep.v1.EventChunk.events:type_name -> skep.v1.Event
-	0, // 3: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 2: skep.v1.Event.memory_holders:type_name -> skep.v1.MemoryHolder
+	0, // 3: skep.v1.EventChunk.events:type_name -> skep.v1.Event
+	0, // 4: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_events_proto_init() }
@@ -369,6 +382,7 @@ func file_skep_v1_events_proto_init() {
 	if File_skep_v1_events_proto != nil {
 		return
 	}
+	file_skep_v1_reasons_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -504,8 +504,10 @@ type TaskFault struct {
 	Since  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// For KIND_DOCKER_WRITER, the short IDs of those containers, sorted. Scoped users do not get them.
 	DockerContainers []string `protobuf:"bytes,5,rep,name=docker_containers,json=dockerContainers,proto3" json:"docker_containers,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For KIND_OUT_OF_MEMORY, as in StatusReason.
+	MemoryHolders []*MemoryHolder `protobuf:"bytes,6,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskFault) Reset() {
@@ -569,6 +571,13 @@ func (x *TaskFault) GetSince() *timestamppb.Timestamp {
 func (x *TaskFault) GetDockerContainers() []string {
 	if x != nil {
 		return x.DockerContainers
+	}
+	return nil
+}
+
+func (x *TaskFault) GetMemoryHolders() []*MemoryHolder {
+	if x != nil {
+		return x.MemoryHolders
 	}
 	return nil
 }
@@ -2418,7 +2427,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x16skep/v1/remedies.proto\x1a\x14skep/v1/routes.proto\"\x83\x06\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x15skep/v1/reasons.proto\x1a\x16skep/v1/remedies.proto\x1a\x14skep/v1/routes.proto\"\x83\x06\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -2451,13 +2460,14 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\apartial\x18\x05 \x01(\bR\apartial\x12#\n" +
 	"\rempty_volumes\x18\x06 \x03(\tR\femptyVolumes\"&\n" +
 	"\x0eDismissedPaths\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xf1\x02\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xaf\x03\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12+\n" +
-	"\x11docker_containers\x18\x05 \x03(\tR\x10dockerContainers\"\xa6\x01\n" +
+	"\x11docker_containers\x18\x05 \x03(\tR\x10dockerContainers\x12<\n" +
+	"\x0ememory_holders\x18\x06 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"\xa6\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +
@@ -2712,11 +2722,12 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	nil,                               // 33: skep.v1.Observations.ScalingEntry
 	(*timestamppb.Timestamp)(nil),     // 34: google.protobuf.Timestamp
 	(*PathFault)(nil),                 // 35: skep.v1.PathFault
-	(*Remedy)(nil),                    // 36: skep.v1.Remedy
-	(*ListRoutesRequest)(nil),         // 37: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),       // 38: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),        // 39: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),      // 40: skep.v1.ExplainRouteResponse
+	(*MemoryHolder)(nil),              // 36: skep.v1.MemoryHolder
+	(*Remedy)(nil),                    // 37: skep.v1.Remedy
+	(*ListRoutesRequest)(nil),         // 38: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),       // 39: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),        // 40: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),      // 41: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
 	34, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
@@ -2729,58 +2740,59 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	3,  // 7: skep.v1.NodeReport.readable_backups:type_name -> skep.v1.ReadableBackups
 	1,  // 8: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
 	34, // 9: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	30, // 10: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	31, // 11: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	32, // 12: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	34, // 13: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	33, // 14: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	11, // 15: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
-	10, // 16: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
-	34, // 17: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
-	34, // 18: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	15, // 19: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	34, // 20: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	16, // 21: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	17, // 22: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	24, // 23: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	25, // 24: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	23, // 25: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	21, // 26: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	20, // 27: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	34, // 28: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	21, // 29: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 30: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	34, // 31: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	21, // 32: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	22, // 33: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	36, // 34: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
-	34, // 35: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	3,  // 36: skep.v1.NodeOverview.readable_backups:type_name -> skep.v1.ReadableBackups
-	34, // 37: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	28, // 38: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
-	2,  // 39: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	34, // 40: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	34, // 41: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	12, // 42: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	13, // 43: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	18, // 44: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	26, // 45: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
-	37, // 46: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	38, // 47: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 48: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	8,  // 49: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	14, // 50: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	19, // 51: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	27, // 52: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
-	39, // 53: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	40, // 54: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	7,  // 55: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	9,  // 56: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	50, // [50:57] is the sub-list for method output_type
-	43, // [43:50] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	36, // 10: skep.v1.TaskFault.memory_holders:type_name -> skep.v1.MemoryHolder
+	30, // 11: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	31, // 12: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	32, // 13: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	34, // 14: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	33, // 15: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	11, // 16: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
+	10, // 17: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
+	34, // 18: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	34, // 19: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	15, // 20: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	34, // 21: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	16, // 22: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	17, // 23: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	24, // 24: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	25, // 25: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	23, // 26: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	21, // 27: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	20, // 28: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	34, // 29: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	21, // 30: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 31: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	34, // 32: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	21, // 33: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	22, // 34: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	37, // 35: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
+	34, // 36: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	3,  // 37: skep.v1.NodeOverview.readable_backups:type_name -> skep.v1.ReadableBackups
+	34, // 38: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	28, // 39: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
+	2,  // 40: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	34, // 41: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	34, // 42: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	12, // 43: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	13, // 44: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	18, // 45: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	26, // 46: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
+	38, // 47: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	39, // 48: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 49: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	8,  // 50: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	14, // 51: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	19, // 52: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	27, // 53: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
+	40, // 54: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	41, // 55: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	7,  // 56: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	9,  // 57: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	51, // [51:58] is the sub-list for method output_type
+	44, // [44:51] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2790,6 +2802,7 @@ func file_skep_v1_insight_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_network_proto_init()
+	file_skep_v1_reasons_proto_init()
 	file_skep_v1_remedies_proto_init()
 	file_skep_v1_routes_proto_init()
 	type x struct{}

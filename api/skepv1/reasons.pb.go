@@ -172,7 +172,9 @@ type StatusReason struct {
 	// those texts, and it then no longer applies.
 	Checksum uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	// The part of a task's error, or else of its message, that quotes the output of its container.
-	Output        string `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
+	Output string `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
+	// For a task that was killed because its node ran out of memory: who held the most, the largest first.
+	MemoryHolders []*MemoryHolder `protobuf:"bytes,5,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -235,16 +237,77 @@ func (x *StatusReason) GetOutput() string {
 	return ""
 }
 
+func (x *StatusReason) GetMemoryHolders() []*MemoryHolder {
+	if x != nil {
+		return x.MemoryHolders
+	}
+	return nil
+}
+
+// MemoryHolder is a service whose tasks held much of a node's memory when the node ran out of it.
+type MemoryHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId     string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemoryHolder) Reset() {
+	*x = MemoryHolder{}
+	mi := &file_skep_v1_reasons_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryHolder) ProtoMessage() {}
+
+func (x *MemoryHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_reasons_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryHolder.ProtoReflect.Descriptor instead.
+func (*MemoryHolder) Descriptor() ([]byte, []int) {
+	return file_skep_v1_reasons_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MemoryHolder) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *MemoryHolder) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xab\x06\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xe9\x06\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
-	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\x95\x05\n" +
+	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\x12<\n" +
+	"\x0ememory_holders\x18\x05 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"\x95\x05\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -271,7 +334,11 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x16CODE_NODE_CANNOT_START\x10,\x12\x14\n" +
 	"\x10CODE_MASS_OUTAGE\x10<\x12\x12\n" +
 	"\x0eCODE_SHUT_DOWN\x10=\x12\x17\n" +
-	"\x13CODE_LEASES_EXPIRED\x10>B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x13CODE_LEASES_EXPIRED\x10>\"C\n" +
+	"\fMemoryHolder\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytesB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_reasons_proto_rawDescOnce sync.Once
@@ -286,18 +353,20 @@ func file_skep_v1_reasons_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_reasons_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_reasons_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_skep_v1_reasons_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_skep_v1_reasons_proto_goTypes = []any{
 	(StatusReason_Code)(0), // 0: skep.v1.StatusReason.Code
 	(*StatusReason)(nil),   // 1: skep.v1.StatusReason
+	(*MemoryHolder)(nil),   // 2: skep.v1.MemoryHolder
 }
 var file_skep_v1_reasons_proto_depIdxs = []int32{
 	0, // 0: skep.v1.StatusReason.codes:type_name -> skep.v1.StatusReason.Code
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 1: skep.v1.StatusReason.memory_holders:type_name -> skep.v1.MemoryHolder
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_reasons_proto_init() }
@@ -311,7 +380,7 @@ func file_skep_v1_reasons_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_reasons_proto_rawDesc), len(file_skep_v1_reasons_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

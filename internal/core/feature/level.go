@@ -204,6 +204,7 @@ func ReportedFields() []protoreflect.FullName {
 	return []protoreflect.FullName{
 		"docker.swarmkit.v1.TaskStatus.reason", "docker.swarmkit.v1.NodeStatus.reason",
 		"skep.v1.StatusReason.codes", "skep.v1.StatusReason.subject", "skep.v1.StatusReason.checksum", "skep.v1.StatusReason.output",
+		"skep.v1.StatusReason.memory_holders", "skep.v1.MemoryHolder.service_id", "skep.v1.MemoryHolder.bytes",
 		"skep.v1.JoinToken.made_by",
 	}
 }
