@@ -591,7 +591,9 @@ type NeededImagesResponse struct {
 	// As in the request. Older leaders ignore it there, and leave it false.
 	Referenced bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
 	// The swarm's AutoPrune.on. It is set only with referenced.
-	AutoPrune     bool `protobuf:"varint,3,opt,name=auto_prune,json=autoPrune,proto3" json:"auto_prune,omitempty"`
+	AutoPrune bool `protobuf:"varint,3,opt,name=auto_prune,json=autoPrune,proto3" json:"auto_prune,omitempty"`
+	// True if auto-prune also starts earlier and removes images that have lost their tag, as with the defaults of 1.2.
+	PruneEarly    bool `protobuf:"varint,4,opt,name=prune_early,json=pruneEarly,proto3" json:"prune_early,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -643,6 +645,13 @@ func (x *NeededImagesResponse) GetReferenced() bool {
 func (x *NeededImagesResponse) GetAutoPrune() bool {
 	if x != nil {
 		return x.AutoPrune
+	}
+	return false
+}
+
+func (x *NeededImagesResponse) GetPruneEarly() bool {
+	if x != nil {
+		return x.PruneEarly
 	}
 	return false
 }
@@ -1024,14 +1033,16 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
 	"\n" +
 	"referenced\x18\x02 \x01(\bR\n" +
-	"referenced\"o\n" +
+	"referenced\"\x90\x01\n" +
 	"\x14NeededImagesResponse\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
 	"\n" +
 	"referenced\x18\x02 \x01(\bR\n" +
 	"referenced\x12\x1d\n" +
 	"\n" +
-	"auto_prune\x18\x03 \x01(\bR\tautoPrune\"u\n" +
+	"auto_prune\x18\x03 \x01(\bR\tautoPrune\x12\x1f\n" +
+	"\vprune_early\x18\x04 \x01(\bR\n" +
+	"pruneEarly\"u\n" +
 	"\x14OpenImageFileRequest\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
