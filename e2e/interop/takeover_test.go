@@ -204,6 +204,9 @@ func (w *takeover) switchHosts(t *testing.T, hosts ...*takeoverHost) {
 	for _, h := range hosts {
 		runOn(t, manual(t, "skep up"), h)
 		h.useSocket(h.skepSocket())
+		if out, err := h.shell(t.Context(), t, copyData).CombinedOutput(); err == nil || !strings.Contains(string(out), "Skep has run here") {
+			t.Fatalf("the copy was repeated on %s: %v\n%s", h.node.Name, err, out)
+		}
 	}
 	w.switched = append(w.switched, hosts...)
 }
