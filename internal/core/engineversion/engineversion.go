@@ -4,7 +4,7 @@ package engineversion
 
 import "strings"
 
-// dockerVersion is the first release of Docker Engine that serves httpapi.MaxVersion.
+// dockerVersion is the first release of Docker Engine that serves API 1.55.
 const dockerVersion = "29.6.0"
 
 // skepMark separates Docker's version from Skep's.
@@ -28,4 +28,15 @@ func Skep(engine string) string {
 		return strings.Join(parts[:3], ".") + "+" + parts[3]
 	}
 	return skep
+}
+
+// ForAnyNode lowers the API version in the path of a request to one that nodes of Skep 1.1 serve too. Later versions
+// change none of the requests that Skep sends itself.
+func ForAnyNode(path string) string {
+	for _, newer := range []string{"/v1.56/", "/v1.57/"} {
+		if rest, found := strings.CutPrefix(path, newer); found {
+			return "/v1.55/" + rest
+		}
+	}
+	return path
 }

@@ -66,12 +66,12 @@ func TestRoutes(t *testing.T) {
 	}
 	tests := []struct{ method, path, want string }{
 		{"GET", "/v1.44/images/json", "/images/json id= name= v={1 44}"},
-		{"GET", "/images/reg:5000/a/b:c/json", "/images/{name...}/json id= name=reg:5000/a/b:c v={1 55}"},
+		{"GET", "/images/reg:5000/a/b:c/json", "/images/{name...}/json id= name=reg:5000/a/b:c v={1 57}"},
 		{"GET", "/v1.24/images/a@sha256:1/get", "/images/{name...}/get id= name=a@sha256:1 v={1 24}"},
-		{"GET", "/services/a%20b", "/services/{id} id=a b name= v={1 55}"},
+		{"GET", "/services/a%20b", "/services/{id} id=a b name= v={1 57}"},
 		{"POST", "/v1.44/services/create", "/services/create id= name= v={1 44}"},
 		{"POST", "/v1.44.0/services/x/update", "/services/{id}/update id=x name= v={1 44}"},
-		{"GET", "/networks/a/b", "/networks/{id...} id=a/b name= v={1 55}"},
+		{"GET", "/networks/a/b", "/networks/{id...} id=a/b name= v={1 57}"},
 		{"GET", "/services/a/b", `{"message":"page not found"}` + "\n"},
 		{"DELETE", "/services/a", `{"message":"page not found"}` + "\n"},
 		{"GET", "/vx/services/a", `{"message":"page not found"}` + "\n"},
@@ -81,7 +81,7 @@ func TestRoutes(t *testing.T) {
 			"GET", "/v1.23/images/json",
 			"client version 1.23 is too old. Minimum supported API version is 1.24, please upgrade your client to a newer version\n",
 		},
-		{"GET", "/v1.99/images/json", `{"message":"client version 1.99 is too new. Maximum supported API version is 1.55"}` + "\n"},
+		{"GET", "/v1.99/images/json", `{"message":"client version 1.99 is too new. Maximum supported API version is 1.57"}` + "\n"},
 	}
 	for _, tt := range tests {
 		resp := do(t, rt, tt.method, tt.path, "")
@@ -89,7 +89,7 @@ func TestRoutes(t *testing.T) {
 			t.Errorf("%s %s: %q, want %q", tt.method, tt.path, got, tt.want)
 		}
 		known := resp.status != http.StatusNotFound && tt.method != "OPTIONS"
-		if got := resp.header.Get("Api-Version"); (got == "1.55") != known {
+		if got := resp.header.Get("Api-Version"); (got == "1.57") != known {
 			t.Errorf("%s %s: Api-Version %q", tt.method, tt.path, got)
 		}
 	}

@@ -87,7 +87,7 @@ func TestHijack(t *testing.T) {
 				}
 				head += line
 			}
-			for _, want := range []string{"Api-Version: 1.55", "Content-Type: application/vnd.docker."} {
+			for _, want := range []string{"Api-Version: 1.57", "Content-Type: application/vnd.docker."} {
 				if !strings.Contains(head, want) {
 					t.Errorf("no %q in %q", want, head)
 				}

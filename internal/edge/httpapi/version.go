@@ -11,7 +11,7 @@ import (
 // ask for 1.24 and 1.30.
 const (
 	MinVersion = "1.24"
-	MaxVersion = "1.55"
+	MaxVersion = "1.57"
 )
 
 // Version is an API version such as 1.44. The zero Version is older than any.

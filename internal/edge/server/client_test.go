@@ -46,7 +46,7 @@ func TestClient(t *testing.T) {
 	ctx := t.Context()
 	c := newClient(t, newDaemon(t, true))
 	ping := must[client.PingResult](t)(c.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true}))
-	if ping.APIVersion != "1.55" || ping.OSType != "linux" || ping.SwarmStatus == nil || ping.SwarmStatus.NodeState != "inactive" {
+	if ping.APIVersion != "1.57" || ping.OSType != "linux" || ping.SwarmStatus == nil || ping.SwarmStatus.NodeState != "inactive" {
 		t.Errorf("ping: %+v", ping)
 	}
 	must[client.SwarmInitResult](t)(c.SwarmInit(ctx, client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377"}))

@@ -505,7 +505,7 @@ func watch(t TB, e runtime.Engine, p Programs) {
 			a["case"] != "1" {
 			t.Errorf("%+v", m)
 		}
-		if m.Action == events.ActionDie && a["exitCode"] != "7" {
+		if m.Action == events.ActionDie && (a["exitCode"] != "7" || a["restarting"] != "") {
 			t.Errorf("%+v", m)
 		}
 		if m.Action == events.ActionDestroy {
@@ -650,7 +650,18 @@ func defaults(t TB, e runtime.Engine, p Programs) {
 func restarting(t TB, e runtime.Engine, p Programs) {
 	b := newBench(t, e, p)
 	id := b.create("", p.Exit(3), &container.HostConfig{RestartPolicy: container.RestartPolicy{Name: "always"}})
+	ctx, cancel := context.WithCancel(b.ctx)
+	defer cancel()
+	messages, _ := e.Events(ctx)
 	b.must(e.Start(b.ctx, id))
+	for m := range messages {
+		if m.Actor.ID == id && m.Action == events.ActionDie {
+			if m.Actor.Attributes["restarting"] != "true" {
+				t.Errorf("%+v", m)
+			}
+			break
+		}
+	}
 	s := b.state(id)
 	for s.Status != container.StateRestarting && b.ctx.Err() == nil {
 		time.Sleep(time.Millisecond)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/runtime/shim"
 )
 
@@ -232,14 +232,14 @@ func (e *Engine) recordExit(c *record, x shim.Exit) error {
 	if !held && wantsRestart(s) {
 		e.restartLater(c) // before the exited state becomes visible
 	}
+	isRestarting := held || c.Status == container.StateRestarting
 	e.mu.Unlock()
 	err := e.save(s)
 	e.execs.ContainerExited(c.id)
 	if exited != nil {
 		close(exited)
 	}
-	e.emit(c, events.ActionDie, "exitCode", strconv.Itoa(code),
-		"execDuration", strconv.Itoa(int(max(0, s.Finished.Sub(s.Started))/time.Second)))
+	e.emit(c, events.ActionDie, docker.DieAttributes(code, s.Finished.Sub(s.Started), isRestarting)...)
 	waiting.Notify(runtime.WaitResult{ExitCode: code})
 	if !held && s.Host.AutoRemove {
 		e.removeLater(c)

@@ -2,7 +2,9 @@ package docker
 
 import (
 	"maps"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
@@ -23,4 +25,13 @@ func ContainerEvent(action events.Action, id, name string, cfg *container.Config
 		Action: action,
 		Actor:  events.Actor{ID: id, Attributes: attrs},
 	}
+}
+
+// DieAttributes returns the names and values of the attributes of a container's exit, for ContainerEvent.
+func DieAttributes(code int, ran time.Duration, isRestarting bool) []string {
+	list := []string{"exitCode", strconv.Itoa(code), "execDuration", strconv.Itoa(int(max(0, ran) / time.Second))}
+	if isRestarting {
+		list = append(list, "restarting", "true")
+	}
+	return list
 }

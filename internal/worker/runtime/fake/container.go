@@ -274,8 +274,7 @@ func (e *Engine) exit(c *record, epoch, code int) {
 	}
 	c.attached = nil
 	close(c.exited)
-	e.emit(c, events.ActionDie, "exitCode", strconv.Itoa(code),
-		"execDuration", strconv.Itoa(int(c.finishedAt.Sub(c.startedAt).Seconds())))
+	e.emit(c, events.ActionDie, docker.DieAttributes(code, c.finishedAt.Sub(c.startedAt), c.held || e.wantsRestart(c, code))...)
 	c.waiters.Exited().Notify(runtime.WaitResult{ExitCode: code})
 	if c.held {
 		return
@@ -287,12 +286,17 @@ func (e *Engine) exit(c *record, epoch, code int) {
 	e.restart(c, code)
 }
 
-// restart applies the container's own restart policy.
-func (e *Engine) restart(c *record, code int) {
+// wantsRestart reports whether the container's own restart policy applies to an exit.
+func (e *Engine) wantsRestart(c *record, code int) bool {
 	p := c.host.RestartPolicy
 	again := p.IsAlways() || p.IsUnlessStopped() ||
 		p.IsOnFailure() && code != 0 && (p.MaximumRetryCount == 0 || c.restarts < p.MaximumRetryCount)
-	if !again || c.manualStop || e.halting {
+	return again && !c.manualStop && !e.halting
+}
+
+// restart applies that policy.
+func (e *Engine) restart(c *record, code int) {
+	if !e.wantsRestart(c, code) {
 		return
 	}
 	c.restarts++
