@@ -36,3 +36,8 @@ func (c *Client) RemoveTarget(ctx context.Context, name string) (*skepv1.RemoveT
 func (c *Client) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) (*skepv1.TestTargetResponse, error) {
 	return call[skepv1.TestTargetResponse](ctx, c, post("/notifications/"+url.PathEscape(req.GetName())+"/test", nil, req))
 }
+
+// DismissNotificationsNote ends the note about a swarm that has no target.
+func (c *Client) DismissNotificationsNote(ctx context.Context) (*skepv1.NotifySettings, error) {
+	return call[skepv1.NotifySettings](ctx, c, del("/notifications-note", nil))
+}

@@ -1081,6 +1081,88 @@ func (*TestTargetResponse) Descriptor() ([]byte, []int) {
 	return file_skep_v1_notify_proto_rawDescGZIP(), []int{17}
 }
 
+type DismissNoteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissNoteRequest) Reset() {
+	*x = DismissNoteRequest{}
+	mi := &file_skep_v1_notify_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissNoteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissNoteRequest) ProtoMessage() {}
+
+func (x *DismissNoteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissNoteRequest.ProtoReflect.Descriptor instead.
+func (*DismissNoteRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{18}
+}
+
+// NotifySettings is the payload of the resource of kind skep.notify-settings.
+type NotifySettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if an admin has accepted that the swarm has no target.
+	Dismissed     bool `protobuf:"varint,1,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotifySettings) Reset() {
+	*x = NotifySettings{}
+	mi := &file_skep_v1_notify_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotifySettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotifySettings) ProtoMessage() {}
+
+func (x *NotifySettings) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotifySettings.ProtoReflect.Descriptor instead.
+func (*NotifySettings) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *NotifySettings) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
+}
+
 var File_skep_v1_notify_proto protoreflect.FileDescriptor
 
 const file_skep_v1_notify_proto_rawDesc = "" +
@@ -1156,7 +1238,10 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\x14RemoveTargetResponse\"'\n" +
 	"\x11TestTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12TestTargetResponse2\xe1\x04\n" +
+	"\x12TestTargetResponse\"\x14\n" +
+	"\x12DismissNoteRequest\".\n" +
+	"\x0eNotifySettings\x12\x1c\n" +
+	"\tdismissed\x18\x01 \x01(\bR\tdismissed2\xbf\x05\n" +
 	"\rNotifications\x12[\n" +
 	"\tAddTarget\x12\x19.skep.v1.AddTargetRequest\x1a\x1a.skep.v1.AddTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
@@ -1167,6 +1252,8 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\vListTargets\x12\x1b.skep.v1.ListTargetsRequest\x1a\x1c.skep.v1.ListTargetsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12d\n" +
 	"\fRemoveTarget\x12\x1c.skep.v1.RemoveTargetRequest\x1a\x1d.skep.v1.RemoveTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12\\\n" +
+	"\vDismissNote\x12\x1b.skep.v1.DismissNoteRequest\x1a\x17.skep.v1.NotifySettings\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12^\n" +
 	"\n" +
 	"TestTarget\x12\x1a.skep.v1.TestTargetRequest\x1a\x1b.skep.v1.TestTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
@@ -1184,7 +1271,7 @@ func file_skep_v1_notify_proto_rawDescGZIP() []byte {
 	return file_skep_v1_notify_proto_rawDescData
 }
 
-var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_skep_v1_notify_proto_goTypes = []any{
 	(*NotifyTarget)(nil),          // 0: skep.v1.NotifyTarget
 	(*NotifyRecord)(nil),          // 1: skep.v1.NotifyRecord
@@ -1204,16 +1291,18 @@ var file_skep_v1_notify_proto_goTypes = []any{
 	(*RemoveTargetResponse)(nil),  // 15: skep.v1.RemoveTargetResponse
 	(*TestTargetRequest)(nil),     // 16: skep.v1.TestTargetRequest
 	(*TestTargetResponse)(nil),    // 17: skep.v1.TestTargetResponse
-	nil,                           // 18: skep.v1.NotifyRecord.OpenEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*DismissNoteRequest)(nil),    // 18: skep.v1.DismissNoteRequest
+	(*NotifySettings)(nil),        // 19: skep.v1.NotifySettings
+	nil,                           // 20: skep.v1.NotifyRecord.OpenEntry
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
 }
 var file_skep_v1_notify_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.NotifyRecord.target:type_name -> skep.v1.NotifyTarget
-	18, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
+	20, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
 	3,  // 2: skep.v1.NotifyRecord.queue:type_name -> skep.v1.Notification
-	19, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
-	19, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
-	19, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
+	21, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
+	21, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
+	21, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
 	4,  // 6: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
 	0,  // 7: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
 	13, // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
@@ -1223,15 +1312,17 @@ var file_skep_v1_notify_proto_depIdxs = []int32{
 	9,  // 12: skep.v1.Notifications.RotateTarget:input_type -> skep.v1.RotateTargetRequest
 	11, // 13: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
 	14, // 14: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
-	16, // 15: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
-	6,  // 16: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
-	8,  // 17: skep.v1.Notifications.UpdateTarget:output_type -> skep.v1.UpdateTargetResponse
-	10, // 18: skep.v1.Notifications.RotateTarget:output_type -> skep.v1.RotateTargetResponse
-	12, // 19: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
-	15, // 20: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
-	17, // 21: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
-	16, // [16:22] is the sub-list for method output_type
-	10, // [10:16] is the sub-list for method input_type
+	18, // 15: skep.v1.Notifications.DismissNote:input_type -> skep.v1.DismissNoteRequest
+	16, // 16: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
+	6,  // 17: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
+	8,  // 18: skep.v1.Notifications.UpdateTarget:output_type -> skep.v1.UpdateTargetResponse
+	10, // 19: skep.v1.Notifications.RotateTarget:output_type -> skep.v1.RotateTargetResponse
+	12, // 20: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
+	15, // 21: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
+	19, // 22: skep.v1.Notifications.DismissNote:output_type -> skep.v1.NotifySettings
+	17, // 23: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1250,7 +1341,7 @@ func file_skep_v1_notify_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_notify_proto_rawDesc), len(file_skep_v1_notify_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	Notifications_RotateTarget_FullMethodName = "/skep.v1.Notifications/RotateTarget"
 	Notifications_ListTargets_FullMethodName  = "/skep.v1.Notifications/ListTargets"
 	Notifications_RemoveTarget_FullMethodName = "/skep.v1.Notifications/RemoveTarget"
+	Notifications_DismissNote_FullMethodName  = "/skep.v1.Notifications/DismissNote"
 	Notifications_TestTarget_FullMethodName   = "/skep.v1.Notifications/TestTarget"
 )
 
@@ -44,6 +45,8 @@ type NotificationsClient interface {
 	ListTargets(ctx context.Context, in *ListTargetsRequest, opts ...grpc.CallOption) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
 	RemoveTarget(ctx context.Context, in *RemoveTargetRequest, opts ...grpc.CallOption) (*RemoveTargetResponse, error)
+	// DismissNote ends the note about a swarm that has no target.
+	DismissNote(ctx context.Context, in *DismissNoteRequest, opts ...grpc.CallOption) (*NotifySettings, error)
 	// TestTarget sends a test message and a heartbeat, and fails unless they are accepted.
 	TestTarget(ctx context.Context, in *TestTargetRequest, opts ...grpc.CallOption) (*TestTargetResponse, error)
 }
@@ -106,6 +109,16 @@ func (c *notificationsClient) RemoveTarget(ctx context.Context, in *RemoveTarget
 	return out, nil
 }
 
+func (c *notificationsClient) DismissNote(ctx context.Context, in *DismissNoteRequest, opts ...grpc.CallOption) (*NotifySettings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NotifySettings)
+	err := c.cc.Invoke(ctx, Notifications_DismissNote_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *notificationsClient) TestTarget(ctx context.Context, in *TestTargetRequest, opts ...grpc.CallOption) (*TestTargetResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TestTargetResponse)
@@ -130,6 +143,8 @@ type NotificationsServer interface {
 	ListTargets(context.Context, *ListTargetsRequest) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
 	RemoveTarget(context.Context, *RemoveTargetRequest) (*RemoveTargetResponse, error)
+	// DismissNote ends the note about a swarm that has no target.
+	DismissNote(context.Context, *DismissNoteRequest) (*NotifySettings, error)
 	// TestTarget sends a test message and a heartbeat, and fails unless they are accepted.
 	TestTarget(context.Context, *TestTargetRequest) (*TestTargetResponse, error)
 	mustEmbedUnimplementedNotificationsServer()
@@ -156,6 +171,9 @@ func (UnimplementedNotificationsServer) ListTargets(context.Context, *ListTarget
 }
 func (UnimplementedNotificationsServer) RemoveTarget(context.Context, *RemoveTargetRequest) (*RemoveTargetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveTarget not implemented")
+}
+func (UnimplementedNotificationsServer) DismissNote(context.Context, *DismissNoteRequest) (*NotifySettings, error) {
+	return nil, status.Error(codes.Unimplemented, "method DismissNote not implemented")
 }
 func (UnimplementedNotificationsServer) TestTarget(context.Context, *TestTargetRequest) (*TestTargetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TestTarget not implemented")
@@ -271,6 +289,24 @@ func _Notifications_RemoveTarget_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Notifications_DismissNote_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DismissNoteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NotificationsServer).DismissNote(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Notifications_DismissNote_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NotificationsServer).DismissNote(ctx, req.(*DismissNoteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Notifications_TestTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TestTargetRequest)
 	if err := dec(in); err != nil {
@@ -315,6 +351,10 @@ var Notifications_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveTarget",
 			Handler:    _Notifications_RemoveTarget_Handler,
+		},
+		{
+			MethodName: "DismissNote",
+			Handler:    _Notifications_DismissNote_Handler,
 		},
 		{
 			MethodName: "TestTarget",

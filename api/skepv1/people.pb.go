@@ -1521,7 +1521,9 @@ type WhoAmI struct {
 	// The teams that the caller is a member of.
 	Teams []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
 	// The person or job that has signed in as the user; empty without single sign-on.
-	Identity      string `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`
+	Identity string `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`
+	// True if `skep user renew` lets the user renew the certificate.
+	CanRenew      bool `protobuf:"varint,8,opt,name=can_renew,json=canRenew,proto3" json:"can_renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1603,6 +1605,13 @@ func (x *WhoAmI) GetIdentity() string {
 		return x.Identity
 	}
 	return ""
+}
+
+func (x *WhoAmI) GetCanRenew() bool {
+	if x != nil {
+		return x.CanRenew
+	}
+	return false
 }
 
 var File_skep_v1_people_proto protoreflect.FileDescriptor
@@ -1719,7 +1728,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x18\n" +
-	"\acommand\x18\x04 \x01(\tR\acommand\"\xbc\x01\n" +
+	"\acommand\x18\x04 \x01(\tR\acommand\"\xd9\x01\n" +
 	"\x06WhoAmI\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -1727,7 +1736,8 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12.\n" +
 	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
 	"\x05teams\x18\x06 \x03(\tR\x05teams\x12\x1a\n" +
-	"\bidentity\x18\a \x01(\tR\bidentity2\x8c\f\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity\x12\x1b\n" +
+	"\tcan_renew\x18\b \x01(\bR\bcanRenew2\x8c\f\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12]\n" +

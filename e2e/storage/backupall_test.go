@@ -33,7 +33,11 @@ volumes: {db: }
 	p.Must(t, "", harness.DeployAndWait)
 	task := p.TaskID(t, "app")
 	s.ExecInTask(t, "m1", "shop_app", "sh", "-c", "echo row >/db/table")
-	s.must(t, "status", "are not backed up")
+	s.must(t, "status", "`skep backup dismiss`. Also, the swarm notifies no one")
+	s.must(t, "notify dismiss", "dismissed")
+	if out := s.must(t, "status", "are not backed up"); strings.Contains(out, "notifies no one") {
+		t.Errorf("the note was not dismissed:\n%s", out)
+	}
 	s.refused(t, "backup now --all", "no target has --all")
 	s.must(t, "backup dismiss", "volume shop_db of service shop_app stays without a backup")
 	if out := s.must(t, "status", ""); strings.Contains(out, "not backed up") {

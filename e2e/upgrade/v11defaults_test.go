@@ -77,6 +77,7 @@ func (s *oldSite) mixed(t *testing.T) {
 	t.Helper()
 	s.u.wantSkep("m1", "nodes defaults", "has the defaults of 1.1", "may apply to site_web", "first upgrade these managers: m2, m3")
 	s.u.wantSkepRefused("m1", "nodes defaults --yes", "not all managers")
+	s.u.wantSkepRefused("m1", "notify dismiss", "not all managers")
 	s.release(t, "1", false)
 }
 
@@ -85,6 +86,7 @@ func (s *oldSite) upgraded(t *testing.T) {
 	deploy := func() { s.p.Must(t, "", harness.DeployAndWait) }
 	s.u.wantSkep("m1", "status", "`skep nodes defaults` shows and adopts them")
 	s.u.wantSkep("m1", "nodes defaults", "run `skep nodes defaults --yes`")
+	s.u.wantSkep("m1", "notify dismiss", "dismissed")
 	s.release(t, "2", false)
 
 	s.u.wantSkep("m1", "nodes defaults --yes", "now has the defaults of 1.2")

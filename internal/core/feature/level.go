@@ -187,6 +187,7 @@ func Levels() []LevelSpec {
 		{Level: LevelRecovery, Since: "1.2.0", Kinds: []string{
 			model.ImportedProjectKind,
 			model.DismissedPlacesKind,
+			model.NotifySettingsKind,
 			model.RestoreHoldKind,
 			model.RecoveryKind,
 			model.FormerManagerKind,

@@ -105,7 +105,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		uncoveredNotes, leftoverNotes,
+		setupNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes,
 		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
 		standbyManagerNotes, exposureNotes, workerBackupNotes,

@@ -1,6 +1,7 @@
 package health_test
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -54,7 +55,7 @@ func TestNewDefaultsAreOffered(t *testing.T) {
 		w.state = tx.Commit(w.state.Index() + 1)
 		r := health.Evaluate(w.input(60), at(60))
 		advised := strings.Contains(strings.Join(r.GetProblems(), " "), "`skep disk auto-prune on`")
-		if advised != step.problem || (len(r.GetNotes()) == 1) != step.inNote {
+		if advised != step.problem || strings.Contains(fmt.Sprint(r.GetNotes()), releasedefaults.Command) != step.inNote {
 			t.Errorf("%s: problems %q, notes %v", step.name, r.GetProblems(), r.GetNotes())
 		}
 	}

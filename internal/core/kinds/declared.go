@@ -99,6 +99,7 @@ func All() []Kind {
 		{model.EventsKind, Swarm, Viewers, NoInput, Unlisted, nil}, // each event has its own owner
 		{model.FormerManagerKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.NotifyKind, Swarm, NoUser, NoInput, Unlisted, nil},
+		{model.NotifySettingsKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.RestoredStateKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{pki.TokenKind, Swarm, Auditors, NoInput, Unlisted, nil},
 		{pki.RotationKind, Swarm, Everyone, NoInput, Unlisted, nil},

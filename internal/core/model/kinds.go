@@ -74,6 +74,8 @@ const (
 	NetPolicyKind = "skep.net-policy"
 	// NotifyKind is the kind of the resources that hold a notification target and its undelivered messages.
 	NotifyKind = "skep.notify"
+	// NotifySettingsKind is the kind of the resource that says whether status notes the lack of such a target.
+	NotifySettingsKind = "skep.notify-settings"
 	// RolloutKind is the kind of the resources that hold the rollouts of a service.
 	RolloutKind = "skep.rollouts"
 	// TrustKind is the kind, and the name, of the resource that says which images need a signature.

@@ -41,6 +41,11 @@ func Records() store.Collection[*skepv1.NotifyRecord] {
 	return store.Collection[*skepv1.NotifyRecord]{Kind: model.NotifyKind, Description: "a receiver of notifications"}
 }
 
+// Settings declares what applies to a swarm without targets.
+func Settings() store.Setting[*skepv1.NotifySettings] {
+	return store.Setting[*skepv1.NotifySettings]{Kind: model.NotifySettingsKind, Description: "the swarm may lack notifications"}
+}
+
 // CheckName validates the name of a target. Its error does not quote it, because it may be a URL in the wrong place.
 func CheckName(name string) error {
 	if !nameForm.MatchString(name) {

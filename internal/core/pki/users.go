@@ -25,6 +25,9 @@ func NewUsersRoot(random io.Reader, now time.Time) (*Root, error) {
 	return newRoot(random, now, usersCA)
 }
 
+// UserBackdating is how long before its issue a user's certificate is valid, for clocks that are behind.
+const UserBackdating = time.Hour
+
 // IssueUser signs the public key of a user's certificate request and ignores its other fields. The
 // certificate only proves the user's name; permissions are stored in the swarm.
 func (r *Root) IssueUser(
@@ -36,7 +39,7 @@ func (r *Root) IssueUser(
 	}
 	return r.issueLeaf(random, csr.PublicKey, &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(life),
+		NotBefore: now.Add(-UserBackdating), NotAfter: now.Add(life),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 }

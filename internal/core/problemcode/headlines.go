@@ -115,6 +115,7 @@ func Headlines() map[string]string {
 		VolumesUnprotected:       "volumes are unprotected",
 		BackupOmitsVolume:        "the backups omit a volume",
 		NotBackedUp:              "data has no backup",
+		NoNotifications:          "problems are not notified",
 		BackupLeftover:           "removed services still have backups",
 		BackupWaiting:            "a backup is waiting",
 		BackupLongPause:          "a backup causes a long pause",

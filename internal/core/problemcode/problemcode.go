@@ -171,6 +171,7 @@ const (
 	VolumesUnprotected  = "volumes-unprotected"
 	BackupOmitsVolume   = "backup-omits-volume"
 	NotBackedUp         = "not-backed-up"
+	NoNotifications     = "no-notifications"
 	BackupLeftover      = "backup-leftover"
 	BackupWaiting       = "backup-waiting"
 	BackupLongPause     = "backup-long-pause"

@@ -14,6 +14,8 @@ type Access struct {
 	Teams []string
 	// Capped is set for an admin at the web UI's public name, whose Role is Operator.
 	Capped bool
+	// SelfRenew is set for a user whom an admin has allowed to renew a certificate.
+	SelfRenew bool
 }
 
 // AccessOf returns a caller's permissions according to s. Inside a write, pass the transaction's snapshot. A nil p is
@@ -55,7 +57,7 @@ func Identify(s *store.Snapshot, p *skepv1.Person) (_ Access, identity string, _
 	if len(stacks) == 0 && len(u.GetTeams()) > 0 { // an empty scope would be the whole swarm
 		return Access{}, "", model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
 	}
-	access := Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}
+	access := Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams(), SelfRenew: u.GetSelfRenew()}
 	isPublic := session.GetBrowser() || CertificateOf(u, p.GetCertificate()).GetPublic()
 	if isPublic && role == Admin {
 		access.Role, access.Capped = Operator, true

@@ -34,6 +34,10 @@ func HasValidFile(u *skepv1.User, now time.Time) bool {
 // EndsSoon reports whether a user needs a new certificate: the last one expires within two weeks, or within a quarter
 // of its lifetime if that is shorter.
 func EndsSoon(u *skepv1.User, now time.Time) bool {
-	ends := Ends(u)
-	return !ends.Add(-min(soon, ends.Sub(last(u).GetMade().AsTime())/4)).After(now)
+	return ExpiresSoon(last(u).GetMade().AsTime(), Ends(u), now)
+}
+
+// ExpiresSoon is EndsSoon for one certificate.
+func ExpiresSoon(issued, ends, now time.Time) bool {
+	return !ends.Add(-min(soon, ends.Sub(issued)/4)).After(now)
 }

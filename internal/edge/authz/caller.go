@@ -21,8 +21,8 @@ type Caller struct {
 	Scope             users.Scope
 	// Identity is the person or job that has signed in as the user, if any.
 	Identity string
-	// Capped is that of users.Access.
-	Capped bool
+	// Capped and SelfRenew are those of users.Access.
+	Capped, SelfRenew bool
 	// Teams are those that the user is a member of.
 	Teams []string
 	// Task is the ID of a task that calls through its socket. User is then only its name in messages.

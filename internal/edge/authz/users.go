@@ -56,6 +56,7 @@ func callerOfUser(u User, from string) Caller {
 	return Caller{
 		Who: users.Who(u.Name, u.Identity), From: from, Role: u.Access.Role, Scope: u.Access.Scope, refusal: u.Err,
 		User: u.Name, Certificate: u.Certificate, Expires: u.Ends, Teams: u.Access.Teams, Identity: u.Identity, Capped: u.Access.Capped,
+		SelfRenew: u.Access.SelfRenew,
 	}
 }
 

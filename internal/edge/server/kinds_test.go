@@ -52,6 +52,7 @@ func samples() map[string]kindSample {
 		"skep.defaults":           {new(skepv1.SwarmDefaults), ""},
 		"skep.deployment":         {new(skepv1.Deployment), "shop"},
 		"skep.deployment-history": {new(skepv1.DeploymentHistory), "shop"},
+		"skep.notify-settings":    {new(skepv1.NotifySettings), ""},
 		"skep.dismissed-places":   {new(skepv1.DismissedPlaces), ""},
 		"skep.dismissed-paths":    {new(skepv1.DismissedPaths), "ID"},
 		"skep.ended-deployments":  {new(skepv1.EndedDeployments), "shop"},

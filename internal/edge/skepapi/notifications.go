@@ -41,6 +41,11 @@ func (a *API) notificationEndpoints() []Endpoint {
 			req.Name = r.PathValue("name")
 		}),
 		forward(a, Endpoint{
+			Pattern: "DELETE /skep/v1/notifications-note", Role: users.Admin,
+			Summary: "dismissed the note about notifications",
+			Doc:     "Ends the note of the status about a swarm that has no target.",
+		}, skepv1.NewNotificationsClient, skepv1.NotificationsClient.DismissNote, nil),
+		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/notifications/{name}/test", Role: users.Admin,
 			Summary: "tested notification target",
 			Doc:     "Sends a test message and a heartbeat to a target, and fails unless they are accepted.",

@@ -101,7 +101,7 @@ func whoami(r *http.Request, _ *noBody) (*skepv1.WhoAmI, error) {
 	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), Stacks: c.Scope.Stacks()}
 	if c.User != "" && c.Task == "" {
 		me.User, me.Teams, me.Ends = c.User, c.Teams, timestamppb.New(c.Expires)
-		me.Identity = c.Identity
+		me.Identity, me.CanRenew = c.Identity, c.Identity == "" && (c.SelfRenew || c.Role == users.Admin)
 	}
 	return me, nil
 }

@@ -156,6 +156,22 @@ func (o *Server) RemoveTarget(ctx context.Context, req *skepv1.RemoveTargetReque
 	return new(skepv1.RemoveTargetResponse), nil
 }
 
+// DismissNote ends the note about a swarm that has no target.
+func (o *Server) DismissNote(ctx context.Context, _ *skepv1.DismissNoteRequest) (*skepv1.NotifySettings, error) {
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelRecovery)
+	settings := &skepv1.NotifySettings{Dismissed: true}
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		if err := featurelevel.Require(tx.Snapshot(), feature.LevelRecovery, "dismissing the note about notifications"); err != nil {
+			return err
+		}
+		return notify.Settings().Put(tx, o.random, settings)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return settings, nil
+}
+
 // TestTarget sends a test message and a heartbeat from the leader.
 func (o *Server) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) (*skepv1.TestTargetResponse, error) {
 	s, err := o.state.Read(ctx)

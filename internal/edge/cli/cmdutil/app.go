@@ -108,6 +108,7 @@ func (a *App) DisconnectAfter(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, given []string) error {
 			defer a.disconnect()
+			defer a.warnOfExpiry(c.Context())
 			return a.explainLoss(run(c, given))
 		}
 	}

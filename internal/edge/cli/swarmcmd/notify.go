@@ -33,7 +33,7 @@ The label skep.notify=none mutes a service.`,
 		RunE: cmdutil.RequireSubcommand,
 	}
 	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifyRotateCommand(a), notifySetCommand(a),
-		notifyTestCommand(a))
+		notifyTestCommand(a), notifyDismissCommand(a))
 	return c
 }
 
@@ -209,6 +209,22 @@ func notifyRmCommand(a *cmdutil.App) *cobra.Command {
 		RunE: func(c *cobra.Command, given []string) error {
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveTarget, given[0]), func(*skepv1.RemoveTargetResponse) error {
 				a.Infof("removed notification target %s", given[0])
+				return nil
+			})
+		},
+	}
+}
+
+func notifyDismissCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "dismiss",
+		Short:   "Accept that the swarm sends no notifications",
+		Long:    `End the note of skep status about a swarm that has services, but neither a target nor a heartbeat.`,
+		Example: `  skep notify dismiss`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return cmdutil.Show(c.Context(), a, (*skepclient.Client).DismissNotificationsNote, func(*skepv1.NotifySettings) error {
+				a.Infof("dismissed the note about notifications")
 				return nil
 			})
 		},
