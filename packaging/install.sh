@@ -66,16 +66,31 @@ install_client() {
 	esac
 }
 
+# apt_get runs apt-get, and repeats it for five minutes while another program holds one of its locks, as on a new server
+# that updates itself. apt's own timeout covers only the lock of dpkg.
+apt_get() {
+	tries=0
+	until LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -qq "$@" 2>apt-errors; do
+		if [ $tries -eq 60 ] || ! grep -q 'Could not get lock' apt-errors; then
+			cat apt-errors >&2
+			return 1
+		fi
+		[ $tries -gt 0 ] || echo "Waiting for another program that uses apt" >&2
+		tries=$((tries + 1))
+		sleep 5
+	done
+	cat apt-errors >&2
+}
+
 install_node() {
 	[ "$(id -u)" -eq 0 ] || fail "installing a node needs root: run the script with sudo, or add --client to install only the client"
 	if has apt-get && has dpkg && [ "$(dpkg --print-architecture)" != "$arch" ]; then # a 64-bit kernel below a 32-bit system
 		fail "a node needs a system for $arch, but this one is for $(dpkg --print-architecture): install its 64-bit edition"
 	fi
 	if has apt-get && download "skep_${version}_$arch\\.deb"; then
-		apt-get -qq update >/dev/null 2>&1 || true # the next command reports what is missing
-		# New servers update themselves, which holds the lock. dpkg cannot ask about an edited skep.yaml, so it keeps it.
-		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y "./$file" -o DPkg::Lock::Timeout=300 \
-			-o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold
+		apt_get update >/dev/null || echo "install.sh: warning: apt could not update its lists of packages" >&2
+		# dpkg cannot ask about an edited skep.yaml, so it keeps it.
+		apt_get install -y "./$file" -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold
 	elif has dnf && download "skep-$version\\.$machine\\.rpm"; then
 		dnf -q install -y "./$file"
 	elif download "skep-$version-linux-$arch\\.tar\\.gz"; then
@@ -85,6 +100,7 @@ install_node() {
 	else
 		fail "the release has no package$wanted for this distribution on $arch"
 	fi
+	has restic || echo "install.sh: warning: backups of volumes need restic, which is missing: install the package restic" >&2
 }
 
 # Everything runs from main, so that a script that was cut off during its download does nothing.

@@ -26,6 +26,10 @@ func TestInstallScript(t *testing.T) {
 	for _, c := range []struct{ name, uname, uid, has, args, want string }{
 		{"deb", "Linux x86_64", "0", "apt-get dnf", "URL", "apt-get -qq install -y ./skep_1.2.3_amd64.deb"},
 		{"edited configuration", "Linux x86_64", "0", "apt-get", "URL", "--force-confdef -o Dpkg::Options::=--force-confold"},
+		{"no restic", "Linux x86_64", "0", "apt-get", "URL", "warning: backups of volumes need restic"},
+		{"restic", "Linux x86_64", "0", "apt-get restic", "URL", "--force-confold\ninstalled"},
+		{"locked lists", "Linux x86_64", "0", "locked-apt", "URL", "Waiting for another program that uses apt\nupdated\nWaiting"},
+		{"locked archives", "Linux x86_64", "0", "locked-apt", "URL", "uses apt\napt-get -qq install -y"},
 		{"rpm", "Linux aarch64", "0", "dnf", "URL/", "dnf -q install -y ./skep-1.2.3-1.aarch64.rpm"},
 		{"archive", "Linux x86_64", "0", "tar", "URL", "tar -xzf skep-1.2.3-linux-amd64.tar.gz -C /usr/local"},
 		{"directory", "Linux aarch64", "0", "apt-get", release, "./skep_1.2.3_arm64.deb"},
@@ -51,7 +55,12 @@ func TestInstallScript(t *testing.T) {
 				for p in tr grep tail curl sha256sum mktemp chmod rm cp cat tar gzip mkdir install; do ln -s "$(command -v $p)" .; done
 				fake() { rm -f "$1"; printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
 				fake uname "[ \$1 = -s ] && echo $2 || echo $3"; fake id "echo $4"
-				for p in $5; do fake "$p" "echo $p \"\$@\""; done`, path, system, machine, c.uid, c.has)
+				for p in $5; do fake "$p" "echo $p \"\$@\""; done
+				if [ "$5" = locked-apt ]; then # each command fails twice
+					fake sleep :
+					fake apt-get 'for try in 1 2; do [ -e $2$try ] || { : >$2$try; echo "E: Could not get lock" >&2; exit 100; }; done
+						if [ $2 = update ]; then echo updated >&2; else echo apt-get "$@"; fi'
+				fi`, path, system, machine, c.uid, c.has)
 			args := []string{"../../packaging/install.sh"}
 			for arg := range strings.FieldsSeq(c.args) {
 				args = append(args, strings.NewReplacer("URL", server.URL, "DIR", dir).Replace(arg))
