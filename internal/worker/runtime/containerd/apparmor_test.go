@@ -21,7 +21,13 @@ func TestDefaultProfile(t *testing.T) {
 	if err := e.ensureProfile(ocispec.DefaultAppArmor); err != nil {
 		t.Fatal(err)
 	}
-	if profile, err := os.ReadFile(dir + "/profile"); err != nil || !strings.Contains(string(profile), "deny network alg,") {
-		t.Errorf("the profile allows the kernel's crypto sockets: %s, %v", profile, err)
+	profile, err := os.ReadFile(dir + "/profile")
+	for _, rule := range []string{
+		"profile docker-default ", "deny network alg,", "deny network vsock,",
+		"signal (send,receive) peer=docker-default//&unconfined,", "ptrace (trace,tracedby,read,readby) peer=docker-default//&unconfined,",
+	} {
+		if !strings.Contains(string(profile), rule) {
+			t.Errorf("the profile lacks %q: %s, %v", rule, profile, err)
+		}
 	}
 }
