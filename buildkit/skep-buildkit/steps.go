@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -46,12 +47,24 @@ func (s *steps) Run(
 			}
 		}
 	})
+	kills := oomKills()
 	recorder, err := s.Executor.Run(ctx, id, rootfs, mounts, process, started)
 	close(ended)
 	if ctx.Err() != nil {
 		err = errors.Join(err, endCgroup("/sys/fs/cgroup", cgroup))
+	} else if err != nil && oomKills() > kills { // the victim may be a child, so the exit code does not show it
+		err = fmt.Errorf("%w: out of memory: the kernel killed a process during this step", err)
 	}
 	return recorder, err
+}
+
+// oomKills returns how many processes the kernel has killed on this host for lack of memory. The count of a step's own
+// cgroup is gone when the step has ended.
+func oomKills() (n int) {
+	text, _ := os.ReadFile("/proc/vmstat") // without it, no kill is reported
+	_, count, _ := strings.Cut(string(text), "\noom_kill ")
+	_, _ = fmt.Sscan(count, &n)
+	return n
 }
 
 const (

@@ -19,6 +19,7 @@ func TestFromV11(t *testing.T) {
 		newOldMigration(t, u), // first, because status reports it until it is removed
 		backups,
 		newOldSite(t, u),
+		newOldMemory(t, u), // after the site, which needs a swarm that has not chosen its defaults
 		newOldStoredValue(t, u),
 		newOldReleases(t, u),
 		newOldCredentials(t, u),

@@ -210,6 +210,7 @@ func (t *term) evaluate(ctx context.Context) error {
 			}
 			clock := t.cfg.Clock()
 			findings := append(notify.Findings(view, r.GetTarget(), problems[key]), notify.Outages(view, clock)...)
+			findings = append(findings, notify.MemoryKills(view, clock)...)
 			if r.GetTarget().GetDeployments() {
 				findings = append(findings, notify.Deployments(view, clock)...)
 			}

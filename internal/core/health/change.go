@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -119,7 +120,7 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 	switch kind, reported := faults[code]; {
 	case reported:
 		for t, f := range e.taskFaults() {
-			if t.GetServiceId() == v.GetId() && f.GetKind() == kind {
+			if t.GetServiceId() == v.GetId() && f.GetKind() == kind && !lifecycle.NodeRanOutOfMemory(f.GetDetail()) {
 				tasks = append(tasks, t)
 			}
 		}

@@ -107,7 +107,7 @@ func noteSources() []source {
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		setupNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes,
-		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
+		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes, defaultsNotes,
 		standbyManagerNotes, exposureNotes, workerBackupNotes,
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -25,7 +26,8 @@ const (
 
 // nodeExplains reports whether the node of a task may be why it fails.
 func (e *evaluation) nodeExplains(t *api.Task) bool {
-	return reason.OfTask(t).Has(reason.NodeFault) || workload.RejectedByNode(t) || nodespec.CannotStart(e.State.Node(t.GetNodeId()))
+	return reason.OfTask(t).Has(reason.NodeFault) || lifecycle.NodeRanOutOfMemory(t.GetStatus().GetErr()) ||
+		workload.RejectedByNode(t) || nodespec.CannotStart(e.State.Node(t.GetNodeId()))
 }
 
 // siblingExplains reports whether a service may have a problem because another one in its stack is down, or just was.

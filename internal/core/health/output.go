@@ -1,12 +1,17 @@
 package health
 
 import (
+	"strings"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
-// Problems take the texts of tasks from the functions of this file, which apply Input.OmitOutput.
+// Problems take the texts of tasks from the functions of this file, which apply Input.OmitOutput, and name
+// the services that held the memory of a node.
 
 func (e *evaluation) errorOf(t *api.Task) string { return e.textOf(t, t.GetStatus().GetErr()) }
 
@@ -15,8 +20,14 @@ func (e *evaluation) messageOf(t *api.Task) string { return e.textOf(t, t.GetSta
 func (e *evaluation) endOf(t *api.Task) string { return e.textOf(t, model.EndOf(t)) }
 
 func (e *evaluation) textOf(t *api.Task, text string) string {
-	if e.OmitOutput {
-		return reason.WithoutOutput(text, reason.OfTask(t).Output)
+	r := reason.OfTask(t)
+	own := reason.WithoutOutput(text, r.Output)
+	output := strings.TrimPrefix(text, own)
+	if len(r.MemoryHolders) > 0 && lifecycle.NodeRanOutOfMemory(own) {
+		own += timeline.HeldBy(e.State, r.MemoryHolders)
 	}
-	return text
+	if e.OmitOutput {
+		return own
+	}
+	return own + output
 }

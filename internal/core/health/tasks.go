@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 // oomNotice is how long an OOM kill in a task that keeps running is a problem. `skep explain` keeps the note longer.
@@ -47,7 +48,7 @@ func (e *evaluation) faultText(f *skepv1.TaskFault) string {
 	case skepv1.TaskFault_KIND_HEALTH_CHECK:
 		return strings.TrimSuffix("the health check is failing: "+f.GetDetail(), ": ")
 	case skepv1.TaskFault_KIND_OUT_OF_MEMORY:
-		return "a process was killed: " + f.GetDetail()
+		return "a process was killed: " + f.GetDetail() + timeline.HeldBy(e.State, f.GetMemoryHolders())
 	case skepv1.TaskFault_KIND_LOG_SERVER:
 		return "logs do not reach the log server: " + f.GetDetail() + ". The node keeps them until its log files rotate"
 	case skepv1.TaskFault_KIND_NOT_LISTENING:

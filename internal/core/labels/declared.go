@@ -227,7 +227,7 @@ func internal() []Label {
 	add([]Object{Task}, secretspec.SkippedLabel, routespec.ExposedPortLabel)
 	add([]Object{Service}, workload.RunLabel, workload.DefaultsLabel)
 	add([]Object{Task}, workload.MoveToLabel, workload.MovesLabel, workload.MoveFailedLabel, workload.CanaryTaskLabel)
-	add([]Object{Task}, workload.OptionalOverlapLabel)
+	add([]Object{Task}, workload.OptionalOverlapLabel, workload.ProtectedLabel)
 	add([]Object{Task}, workload.FailedLabel, workload.StopReasonLabel, workload.FailedNodesLabel, workload.FailuresLabel)
 	add([]Object{Task}, restartdelay.Label)
 	add([]Object{Engine}, restartdelay.BootLabel, nodespec.CannotStartLabel)

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -51,6 +52,9 @@ type Exit struct {
 	// OOMKilled is set if the kernel killed any process of the container for lack of memory.
 	OOMKilled   bool
 	MemoryLimit int64 // in bytes, zero for none
+	// NodeOutOfMemory is set if the node ran out of memory, and not the limit. MemoryHolders then held the most.
+	NodeOutOfMemory bool
+	MemoryHolders   []*skepv1.MemoryHolder
 	// Log holds the end of the container's output; see FinalLines.
 	Log []string
 	// Secrets are values that must not be quoted.
@@ -82,9 +86,9 @@ func (x Exit) describe() (state api.TaskState, text, output string) {
 	}
 	switch {
 	case x.OOMKilled && x.Code == Killed && !x.Unhealthy:
-		return state, text + ": " + OutOfMemory(x.MemoryLimit), ""
+		return state, text + ": " + OutOfMemory(x.MemoryLimit, x.NodeOutOfMemory), ""
 	case x.OOMKilled:
-		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit)
+		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit, x.NodeOutOfMemory)
 	}
 	if probe := Quote(x.HealthOutput, x.Secrets); x.Unhealthy && probe != "" {
 		output = healthMark + probe
@@ -105,7 +109,7 @@ func neverHealthy(allowed time.Duration) string {
 // Reason returns the reason for the Status of the task.
 func (x Exit) Reason() (r reason.Reason) {
 	state, _, output := x.describe()
-	r.Output = output
+	r.Output, r.MemoryHolders = output, x.MemoryHolders
 	switch {
 	case state == api.TaskState_COMPLETE:
 	case slices.Contains([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, x.Error):
@@ -116,14 +120,6 @@ func (x Exit) Reason() (r reason.Reason) {
 		r = r.With(reason.Unhealthy)
 	}
 	return r
-}
-
-// OutOfMemory describes a kill by the kernel under a memory limit in bytes, zero for none.
-func OutOfMemory(limit int64) string {
-	if limit <= 0 {
-		return "out of memory on the node (the task has no memory limit)"
-	}
-	return fmt.Sprintf("out of memory (limit %.6g MiB)", float64(limit)/(1<<20))
 }
 
 // WithoutLog shortens a text for display, by the log lines that it quotes. To keep a container's output private, use

@@ -22,6 +22,10 @@ func TestExitStatus(t *testing.T) {
 		{Exit{Code: 78, Log: log}, "task: non-zero exit (78); last log lines: starting | bad config"},
 		{Exit{Code: 137, OOMKilled: true, MemoryLimit: 64 << 20, Log: log}, "task: non-zero exit (137): out of memory (limit 64 MiB)"},
 		{Exit{Code: 137, OOMKilled: true}, "task: non-zero exit (137): out of memory on the node (the task has no memory limit)"},
+		{
+			Exit{Code: 137, OOMKilled: true, MemoryLimit: 64 << 20, NodeOutOfMemory: true},
+			"task: non-zero exit (137): out of memory on the node (the task was within its limit of 64 MiB)",
+		},
 		{Exit{Code: 1, OOMKilled: true, MemoryLimit: 1 << 30}, "task: non-zero exit (1); a process was killed: out of memory (limit 1024 MiB)"},
 		{
 			Exit{Unhealthy: true, HealthOutput: "no disk\n"}, "task: stopped with exit code 0: dockerexec: unhealthy container: last health check: no disk",

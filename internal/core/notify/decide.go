@@ -12,7 +12,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 const (
@@ -20,6 +19,8 @@ const (
 	Delay = time.Minute
 	// together is how soon after a change others must follow to be announced with it.
 	together = 15 * time.Second
+	// repeatInterval is the least time between two announcements of an event: see Finding.Hourly.
+	repeatInterval = time.Hour
 	// retryFor is how long a message is kept for delivery, and how long a rejected one is reported.
 	retryFor = 24 * time.Hour
 	// maxQueue bounds the undelivered messages of a target; the oldest are dropped. maxItems and maxKeys bound a message.
@@ -103,7 +104,7 @@ func Decide(v View, now time.Time) Plan {
 	}
 	for key, a := range r.GetOpen() {
 		switch {
-		case present[key], limitsOutages(a, v.Clock):
+		case present[key], limitsOthers(a, v.Clock):
 		case a.GetEvent():
 			delete(r.GetOpen(), key)
 		default:
@@ -169,8 +170,8 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, n
 				continue
 			}
 			a := &skepv1.Announcement{Code: f.Code, Subject: f.Subjects[key], Event: f.Event}
-			if r.Open[key] = a; f.Code == timeline.ServiceOutage {
-				if outageIsRecent(r, a.GetSubject(), now) {
+			if r.Open[key] = a; f.Hourly {
+				if isRepeat(r, a, now) {
 					continue
 				}
 				a.AnnouncedAt = timestamppb.New(now)
@@ -185,6 +186,21 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, n
 		}
 	}
 	return items
+}
+
+// limitsOthers reports whether an announcement is that of an hourly event, and so recent that no repeat may follow.
+func limitsOthers(a *skepv1.Announcement, now time.Time) bool {
+	return a.GetAnnouncedAt() != nil && now.Sub(a.GetAnnouncedAt().AsTime()).Abs() < repeatInterval
+}
+
+// isRepeat reports whether an event with the same code and subject has been announced within repeatInterval.
+func isRepeat(r *skepv1.NotifyRecord, event *skepv1.Announcement, now time.Time) bool {
+	for _, a := range r.GetOpen() {
+		if a.GetCode() == event.GetCode() && a.GetSubject() == event.GetSubject() && limitsOthers(a, now) {
+			return true
+		}
+	}
+	return false
 }
 
 // resolve closes the problems whose end is due, and returns one item for each code.

@@ -39,6 +39,8 @@ type Finding struct {
 	URL      string
 	// Event is set for something that has happened and is not resolved. Urgent is set if it is announced at once.
 	Event, Urgent bool
+	// Hourly is set for an event that is not announced within an hour of another with its code and subject.
+	Hourly bool
 	// Dormant is set for what is not announced now, and must be neither resolved nor announced again if it was.
 	Dormant bool
 	// OfDeployment is set for an event that the verdict of a deployment covers. Targets that get those do not get the event.

@@ -129,6 +129,7 @@ func Headlines() map[string]string {
 		GitCommitWaiting:         "a commit is waiting",
 		GitWarnings:              "a commit was deployed with warnings",
 		GitJobMisplaced:          "its git job is outside the team's nodes",
+		TaskOutOfMemory:          "tasks were killed for lack of memory",
 		NodeRepaired:             "damaged files were set aside",
 		DefaultsAvailable:        "newer defaults are available",
 		CredentialsExposed:       "its credentials are still valid",

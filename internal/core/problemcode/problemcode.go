@@ -185,6 +185,7 @@ const (
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
 	GitJobMisplaced     = "git-job-misplaced"
+	TaskOutOfMemory     = "task-out-of-memory"
 	NodeRepaired        = "node-repaired"
 	DefaultsAvailable   = "defaults-available"
 	CredentialsExposed  = "credentials-exposed"

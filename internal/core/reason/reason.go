@@ -56,6 +56,8 @@ type Reason struct {
 	Subject string
 	// Output is the part of the text that quotes the output of a container, with the words that introduce it.
 	Output string
+	// MemoryHolders held the most memory, for a task that was killed because its node ran out of it.
+	MemoryHolders []*skepv1.MemoryHolder
 }
 
 // New returns a reason with some codes.
@@ -110,14 +112,16 @@ func encode(r Reason, text string) *skepv1.StatusReason {
 	if len(r.Codes) == 0 && text == "" && r.Output == "" {
 		return nil
 	}
-	return &skepv1.StatusReason{Codes: r.Codes, Subject: r.Subject, Output: r.Output, Checksum: crc32.ChecksumIEEE([]byte(text))}
+	return &skepv1.StatusReason{
+		Codes: r.Codes, Subject: r.Subject, Output: r.Output, MemoryHolders: r.MemoryHolders, Checksum: crc32.ChecksumIEEE([]byte(text)),
+	}
 }
 
 func decode(stored *skepv1.StatusReason, text string) (r Reason, ok bool) {
 	if stored == nil || stored.GetChecksum() != crc32.ChecksumIEEE([]byte(text)) {
 		return r, false
 	}
-	return Reason{stored.GetCodes(), stored.GetSubject(), stored.GetOutput()}, true
+	return Reason{stored.GetCodes(), stored.GetSubject(), stored.GetOutput(), stored.GetMemoryHolders()}, true
 }
 
 // reasonError is an error with the reason for the status that it causes.

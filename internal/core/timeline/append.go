@@ -65,7 +65,7 @@ func Append(tx *store.Tx, random io.Reader, entries []Entry, through uint64, lea
 	if covered := newest(s).GetIndex(); covered <= s.Index() {
 		through = max(through, covered)
 	}
-	events := List(s, Query{})
+	events := List(s, Query{asStored: true})
 	slices.Reverse(events)
 	before := byChunk(events)
 	events = evict(s, trim(coalesce(events, groupTasks(groupNodes(fresh)))))

@@ -41,6 +41,11 @@ type Query struct {
 	Since time.Time
 	// Limit is the maximum number of events.
 	Limit int
+
+	// contains is a text that only speeds up the search: all wanted events have it, but others may be returned too.
+	contains string
+	// asStored omits what is added to events for their readers.
+	asStored bool
 }
 
 func chunks() store.Collection[*skepv1.EventChunk] {
@@ -62,6 +67,9 @@ func List(s *store.Snapshot, q Query) []*skepv1.Event {
 			if s.Scoped() {
 				hideDetails(e)
 			}
+			if !q.asStored {
+				nameHolders(s, e)
+			}
 			if q.matches(e) && visible(s, e) {
 				if list = append(list, e); len(list) == q.Limit {
 					return list
@@ -74,7 +82,7 @@ func List(s *store.Snapshot, q Query) []*skepv1.Event {
 
 // mayMatch reports whether an encoded chunk contains the names in the query. It saves decoding most chunks.
 func (q Query) mayMatch(encoded []byte) bool {
-	return !slices.ContainsFunc([]string{q.Service, q.Stack, q.Node, q.Name, q.Type}, func(name string) bool {
+	return !slices.ContainsFunc([]string{q.Service, q.Stack, q.Node, q.Name, q.Type, q.contains}, func(name string) bool {
 		return !bytes.Contains(encoded, []byte(name))
 	})
 }

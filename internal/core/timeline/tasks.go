@@ -8,6 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -24,6 +26,9 @@ func (d *deriver) task(old, t *api.Task) {
 	case api.TaskState_FAILED, api.TaskState_REJECTED:
 		about := aboutService(t.GetServiceAnnotations())
 		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
+		if d.state.Allows(feature.LevelRecovery) {
+			about.MemoryHolders = reason.OfTask(t).MemoryHolders
+		}
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
 		if diedInCrash(t) {
 			d.outage(old, d.undisturbedSince(old))
@@ -73,7 +78,7 @@ func whyFailed(status *api.TaskStatus) string {
 	case status.GetState() == api.TaskState_REJECTED:
 		return strings.TrimSuffix("rejected: "+text, ": ")
 	case reason.OfStatus(status).Has(reason.Unhealthy):
-		return "health check failed"
+		return strings.TrimSuffix("health check failed; a process was killed: "+lifecycle.OutOfMemoryIn(text), "; a process was killed: ")
 	case !exited:
 		return cmp.Or(strings.TrimPrefix(text, "task: "), "the cause is unknown")
 	case strings.HasPrefix(rest, ": "):

@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -41,6 +42,9 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 		return false, fmt.Errorf("refresh service %s: %w", name, err)
 	}
 	switch {
+	case failure != nil && paused && lifecycle.NodeRanOutOfMemory(r.GetCause().GetError()):
+		return false, fmt.Errorf("%w\nthe files do not change %s, so it stays paused: free memory on the node, then run `skep resume %[2]s`",
+			failure, name)
 	case failure != nil && paused && rollout.Returns(r): // another rollback would undo this one
 		return false, fmt.Errorf("%w\nthe files do not change %s, so it stays paused: deploy a fix, or run `skep resume %s`", failure, name, name)
 	case failure != nil && paused:

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/oom"
 )
 
 const (
@@ -116,8 +117,12 @@ func deployInChild(ctx context.Context, r deployRequest, log io.Writer) outcome 
 	return o
 }
 
+// killedText follows the name of a child process that the kernel has killed.
+const killedText = "was killed: out of memory, in the git job or on its node"
+
 // runChild runs a deployment, and returns its final result. Without one, it returns a transient error.
 func runChild(c *exec.Cmd, submitted func([]warning.Warning)) outcome {
+	watch := oom.NewWatch()
 	printed, err := c.StdoutPipe()
 	if err == nil {
 		err = c.Start()
@@ -139,6 +144,9 @@ func runChild(c *exec.Cmd, submitted func([]warning.Warning)) outcome {
 	}
 	_, _ = io.Copy(io.Discard, printed) // a full pipe would block the child
 	if err := c.Wait(); !isFinal || err != nil && last.Error == "" {
+		if watch.Killed(c.ProcessState) {
+			return crash(last, "`skep deploy` "+killedText)
+		}
 		return crash(last,
 			fmt.Sprintf("`skep deploy` ended without a result (%s), as it does if it needs more memory than the job has", c.ProcessState))
 	}

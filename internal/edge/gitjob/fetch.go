@@ -24,6 +24,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/platform/oom"
 )
 
 // FetchCommand is the argument with which the job's program runs ServeFetch.
@@ -72,6 +73,7 @@ func fetchInChild(ctx context.Context, r *skepv1.GitRecord, wanted fetchRequest)
 	defer cancel()
 	c := exec.CommandContext(bounded, gitsource.JobProgram, FetchCommand)
 	c.Stdin, c.Env = bytes.NewReader(request), []string{"GOMEMLIMIT=400MiB"}
+	watch := oom.NewWatch()
 	printed, err := c.Output()
 	var last fetched
 	for results := json.NewDecoder(bytes.NewReader(printed)); ; {
@@ -80,6 +82,12 @@ func fetchInChild(ctx context.Context, r *skepv1.GitRecord, wanted fetchRequest)
 			break
 		}
 		last = next
+	}
+	if bounded.Err() == nil && watch.Killed(c.ProcessState) {
+		if last.Commit == nil {
+			return fetched{Unreachable: "the git client " + killedText}
+		}
+		return refused(last.Commit.GetId(), "the git client "+killedText)
 	}
 	if err != nil && (last.Commit == nil || bounded.Err() != nil) {
 		return fetched{Unreachable: "the git client ended with " + err.Error()}

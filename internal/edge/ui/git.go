@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollback"
@@ -91,6 +92,7 @@ func (v *view) commitButtons(stack, place string) toolbar {
 		return toolbar{v.button("accept", "stack", stack).as("Accept", place)}
 	case status.GetError() == "" || status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return nil
+	case lifecycle.NodeRanOutOfMemory(status.GetError()): // the commit is not to blame
 	case deployments.BrokenText(deployments.SummaryOf(v.s, stack, status.GetSummaryId())) != "":
 		if advice := rollback.Advise(v.s, rollback.Request{Stack: stack}); advice.Revision != 0 { // trying the commit again would not help
 			form := []string{"stack", stack, "revision", strconv.FormatUint(advice.Revision, 10)}

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/oom"
 )
 
 const (
@@ -117,7 +118,12 @@ func (r *Repository) run(ctx context.Context, c command) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	err := cmd.Run()
+	watch := oom.NewWatch()
+	err := cmd.Start()
+	if err == nil {
+		_ = oom.SetScore(cmd.Process.Pid, oom.First) // in place of the daemon's, which is below that of tasks; it may have ended
+		err = cmd.Wait()
+	}
 	exit, _ := errors.AsType[*exec.ExitError](err)
 	_, _ = stderr.Write(r.sshMessages()) // it never fails
 	stderr = r.redacted(stderr)
@@ -128,6 +134,8 @@ func (r *Repository) run(ctx context.Context, c command) error {
 		return nil
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s: %w%s", c.args[0], context.Cause(ctx), strings.TrimSuffix(": "+text, ": "))
+	case watch.Killed(cmd.ProcessState):
+		return fmt.Errorf("restic %s was killed: out of memory on the node. Free some memory, and try again", c.args[0])
 	case exit == nil:
 		return fmt.Errorf("restic %s: %w", c.args[0], err)
 	case exit.ExitCode() == exitIncomplete && c.args[0] == "backup":

@@ -2,6 +2,7 @@ package restic
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
@@ -191,4 +193,16 @@ func TestDamageIsFoundAndNotReused(t *testing.T) {
 	if damaged, err := r.Repair(t.Context()); err != nil || damaged {
 		t.Errorf("after the data was stored again: damaged: %t, %v", damaged, err)
 	}
+}
+
+// TestOOMScore has a stand-in for restic wait for its score, which is set after its start.
+func TestOOMScore(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	const script = "#!/bin/sh\nuntil read -r score </proc/$$/oom_score_adj; [ $score = 1000 ]; do :; done; echo '[]'\n"
+	must(t, os.WriteFile(filepath.Join(dir, "restic"), []byte(script), 0o700))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := (&Repository{work: t.TempDir()}).Snapshots(ctx)
+	must(t, err)
 }

@@ -88,7 +88,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		CapAdd:         spec.GetCapabilityAdd(),
 		CapDrop:        spec.GetCapabilityDrop(),
 		Sysctls:        spec.GetSysctls(),
-		OomScoreAdj:    int(spec.GetOomScoreAdj()),
+		OomScoreAdj:    initialScore(task),
 		RestartPolicy:  container.RestartPolicy{Name: container.RestartPolicyDisabled},
 		Resources:      resources(task, spec),
 	}

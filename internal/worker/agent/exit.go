@@ -70,6 +70,9 @@ func (m *managed) exitOf(ctx context.Context, task *api.Task, c *container.Inspe
 	if x.Code == lifecycle.Killed && x.MemoryLimit > 0 && !x.OOMKilled && !x.Unhealthy {
 		x.OOMKilled = m.lateOOM(ctx, c.ID)
 	}
+	if x.OOMKilled {
+		m.w.explainOOM(ctx, &x, task, c)
+	}
 	var known bool
 	if x.Secrets, known = m.w.secretValues(task); known {
 		x.Log = m.lastLines(ctx, c.ID)

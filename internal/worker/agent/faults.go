@@ -75,12 +75,13 @@ func (f *faults) setTasks(found []*skepv1.TaskFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, now := range found {
-		now.Since = stamp(time.Now())
 		if known := slices.IndexFunc(f.tasks, func(k *skepv1.TaskFault) bool {
 			return k.GetTaskId() == now.GetTaskId() && k.GetKind() == now.GetKind() &&
 				slices.Equal(k.GetDockerContainers(), now.GetDockerContainers())
-		}); known >= 0 {
+		}); known >= 0 && !isAnotherKill(f.tasks[known], now) {
 			found[i] = f.tasks[known]
+		} else if now.GetSince() == nil {
+			now.Since = stamp(time.Now())
 		}
 	}
 	f.tasks = found
@@ -166,7 +167,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 	}
 }
 
-// taskFaults inspects the containers of the running tasks.
+// taskFaults inspects the containers of the running tasks, and updates their OOM scores.
 func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
 	w.mu.Lock()
 	all := slices.SortedFunc(maps.Values(w.tasks), func(a, b *managed) int { return cmp.Compare(a.id, b.id) })
@@ -181,14 +182,15 @@ func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
 		}
 		if c, err := w.cfg.Engine.Inspect(ctx, id); err == nil && c.State.Running {
 			w.anonymous.add(m.id, c) // if an earlier daemon has started it
-			found, running = append(found, w.containerFaults(task, c)...), append(running, task)
+			m.followReservation(task, id)
+			found, running = append(found, w.containerFaults(ctx, task, c)...), append(running, task)
 		}
 	}
 	found = append(w.dockerWriters.faults(w.cfg.Docker, running), found...)
 	return found[:min(len(found), health.MaxFaults)]
 }
 
-func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) []*skepv1.TaskFault {
+func (w *worker) containerFaults(ctx context.Context, task *api.Task, c *container.InspectResponse) []*skepv1.TaskFault {
 	var found []*skepv1.TaskFault
 	add := func(kind skepv1.TaskFault_Kind, detail string) {
 		found = append(found, &skepv1.TaskFault{TaskId: task.GetId(), Kind: kind, Detail: detail})
@@ -200,8 +202,8 @@ func (w *worker) containerFaults(task *api.Task, c *container.InspectResponse) [
 		}
 		add(skepv1.TaskFault_KIND_HEALTH_CHECK, output)
 	}
-	if c.State.OOMKilled && c.HostConfig != nil {
-		add(skepv1.TaskFault_KIND_OUT_OF_MEMORY, lifecycle.OutOfMemory(c.HostConfig.Memory))
+	if kill := w.oomFault(ctx, task, c); kill != nil {
+		found = append(found, kill)
 	}
 	if why := w.notListening(w.routedPorts(task.GetId()), c.ID); why != "" {
 		add(skepv1.TaskFault_KIND_NOT_LISTENING, why)

@@ -44,6 +44,8 @@ type managed struct {
 	resumed bool
 	// launched is set once the container has started, which can be long before the task is running.
 	launched atomic.Bool
+	// withinReservation is what followReservation has last found.
+	withinReservation atomic.Bool
 
 	// retry, like the next eleven fields, is owned by run's goroutine.
 	retry *backoff.Backoff

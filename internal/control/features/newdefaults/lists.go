@@ -28,6 +28,7 @@ func changes(s *store.Snapshot) []*skepv1.DefaultChange {
 		},
 		{Name: "early-health-checks", Text: "a health check runs as soon as a new task listens on its port"},
 		{Name: "restart-backoff", Text: "the delay between restarts of a crashing task doubles up to a minute"},
+		{Name: "oom-scores", Text: "a node that is out of memory prefers other victims to protected services and those within their reservation"},
 		{Name: "rollback-keeps", Text: "the rollback of a stack keeps its jobs and migrations, and a protected service whose tag has moved"},
 		{Name: "git-rollback-more", Text: "a failed commit is also rolled back in scheduled jobs, and in start-first services that write data"},
 	}

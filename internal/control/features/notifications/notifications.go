@@ -69,7 +69,7 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		if t.Deployments == nil && deployments.HasSummaries(s) && t.GetUrl() != "" {
 			t.Deployments = new(true)
 		}
-		past := append(notify.Events(s), notify.Outages(s, tx.Now())...)
+		past := slices.Concat(notify.Events(s), notify.Outages(s, tx.Now()), notify.MemoryKills(s, tx.Now()))
 		if t.GetDeployments() {
 			past = append(past, notify.Deployments(s, tx.Now())...)
 		}

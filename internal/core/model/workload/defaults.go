@@ -19,6 +19,12 @@ const StopFirstSuffix = ",stop-first"
 // if it cannot safely run beside the earlier task.
 const OptionalOverlapLabel = "skep.optional-overlap"
 
+// ProtectedLabel marks the tasks of a protected service with the defaults of 1.2. The kernel prefers other victims.
+const ProtectedLabel = "skep.protected"
+
+// IsProtectedTask reports whether a task has ProtectedLabel.
+func IsProtectedTask(t *api.Task) bool { return t.GetAnnotations().GetLabels()[ProtectedLabel] != "" }
+
 // HasDefaults reports whether a service has the defaults of 1.2.
 func HasDefaults(a *api.Annotations) bool { return a.GetLabels()[DefaultsLabel] != "" }
 

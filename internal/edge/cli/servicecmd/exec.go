@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -225,9 +226,16 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 		return fmt.Errorf("the connection was lost while %s was still running, so its output is incomplete: run it again", o.Cmd[0])
 	case ended.Running || ended.ExitCode == 0: // still running if the user typed the detach keys
 		return nil
-	default:
-		return cmdutil.ExitError{Code: ended.ExitCode}
+	case ended.ExitCode == lifecycle.Killed && hasRunOutOfMemory(ctx, d, container):
+		_, _ = fmt.Fprintf(a.Err, "%s was killed, and its task has run out of memory: see `skep status`\n", o.Cmd[0])
 	}
+	return cmdutil.ExitError{Code: ended.ExitCode}
+}
+
+// hasRunOutOfMemory reports whether a container is known to have lost a process for lack of memory.
+func hasRunOutOfMemory(ctx context.Context, d *client.Client, container string) bool {
+	c, err := d.ContainerInspect(ctx, container, client.ContainerInspectOptions{})
+	return err == nil && c.Container.State != nil && c.Container.State.OOMKilled
 }
 
 // sizeOf returns the size of a terminal, zero for none.

@@ -120,9 +120,7 @@ func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 		}
 	}
 	begin := time.Now()
-	if cgroupV1() { // before its cgroup is removed
-		e.countOOMKills(ctx, c)
-	}
+	e.countOOMKills(ctx, c) // before its cgroup is removed
 	var errs []error
 	resp, err := e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: c.id})
 	switch err {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/oom"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/images"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
@@ -64,19 +65,22 @@ type saved struct {
 	Sandbox    runtime.Sandbox
 	Shm        string // the directory of the machine that the running container sees as /dev/shm, if others may too
 	Health     *container.Health
-	oomKills   int // of the current run, as last counted on cgroup v1
+	// LastOOMKill is that of the current or last run, and OOMCounts are its cgroup's counts at that time.
+	LastOOMKill runtime.OOMKill `json:",omitzero"`
+	OOMCounts   oom.Counts      `json:",omitzero"`
 
 	// Sealed is the rest of the record of a task's container, on disk and while locked.
 	Sealed []byte `json:",omitempty"`
 	locked bool   // no key has opened Sealed yet
 }
 
-// record is one container. Engine.mu guards everything but id and sem.
+// record is one container. Engine.mu guards everything but id, sem and counting.
 type record struct {
 	id  string
 	sem chan struct{} // one token; serializes state transitions
 	saved
 
+	counting sync.Mutex  // serializes countOOMKills
 	rootfs   []rootMount // how to mount the snapshot
 	execTask ctd.Task    // of the last run that had an exec; may be nil
 	adopted  bool        // reconcile has found it running

@@ -23,6 +23,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/oom"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/runtime/forwarder"
@@ -219,7 +220,7 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	err = e.change(c, func(to *saved) {
 		to.Status, to.Pid, to.ExitCode, to.Error, to.OOMKilled = container.StateRunning, int(pid), 0, "", false
 		to.Started, to.Group, to.BootID, to.Sandbox, to.HasNet, to.ManualStop = now, group, e.bootID, s.Sandbox, s.HasNet, false
-		to.Shm, to.oomKills = s.Shm, 0
+		to.Shm, to.LastOOMKill, to.OOMCounts = s.Shm, runtime.OOMKill{}, oom.Counts{}
 		to.Health = initialHealth(s.Config)
 	})
 	if err != nil {

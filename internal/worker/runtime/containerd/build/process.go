@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/oom"
 	proc "github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
@@ -37,6 +38,8 @@ type process struct {
 	proxies   []string // in its environment
 	runtime   supervise.Runtime
 	ended     chan struct{}
+	// isOOMKilled is set before ended is closed, if the kernel has killed the program for lack of memory.
+	isOOMKilled bool
 }
 
 // settings are what the program reads first. buildkit/skep-buildkit/main.go has its counterpart.
@@ -138,11 +141,13 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 		},
 		DisableCompression: true,
 	}
+	watch := oom.NewWatch()
 	if err := p.cmd.Start(); err != nil {
 		return err
 	}
 	go func() {
 		err := p.cmd.Wait()
+		p.isOOMKilled = watch.Killed(p.cmd.ProcessState)
 		cfg.Log.LogAttrs(ctx, slog.LevelDebug, "skep-buildkit ended", slog.Any("error", err))
 		_ = p.callbacks.Close() // this also releases the networks of interrupted build steps
 		p.transport.CloseIdleConnections()
@@ -181,6 +186,9 @@ func (p *process) explain(ctx context.Context, err error) error {
 	case <-p.ended:
 	case <-time.After(time.Second): // its connections end a little before it
 		return model.Wrap(model.Internal, err, "ask skep-buildkit")
+	}
+	if p.isOOMKilled {
+		return model.Errorf(model.Internal, "skep-buildkit was killed: out of memory on the node. Free some memory, or build elsewhere")
 	}
 	return model.Errorf(model.Internal, "skep-buildkit ended: %s. Its log is %s", p.lastLogLine(), p.logPath)
 }
