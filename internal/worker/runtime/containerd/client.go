@@ -1,7 +1,6 @@
 package containerd
 
 import (
-	"context"
 	"time"
 
 	snapshotsapi "github.com/containerd/containerd/api/services/snapshots/v1"
@@ -11,12 +10,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/internal/platform/dataroot"
-	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 )
 
 // newClient returns a client of containerd, which connects when it is first used.
 func newClient(address, namespace string) (*ctd.Client, error) {
-	layers := new(durableLayers)
+	layers := newDurableLayers(dataroot.Sync)
 	client, err := ctd.New(address, ctd.WithDefaultNamespace(namespace), ctd.WithTimeout(20*time.Second), ctd.WithExtraDialOpts(dialOptions()),
 		ctd.WithServices(ctd.WithSnapshotters(map[string]snapshots.Snapshotter{snapshotter: layers})))
 	if err != nil {
@@ -25,21 +23,4 @@ func newClient(address, namespace string) (*ctd.Client, error) {
 	conn, _ := client.Conn().(grpc.ClientConnInterface) // it always is
 	layers.Snapshotter = proxy.NewSnapshotter(snapshotsapi.NewSnapshotsClient(conn), snapshotter)
 	return client, nil
-}
-
-// durableLayers syncs the files of a layer before containerd records it as complete. containerd syncs only that record, so
-// a power loss would leave a layer with empty files, which it never unpacks again. Doing it in the client also covers an
-// external containerd, and one that an older daemon has started.
-type durableLayers struct{ snapshots.Snapshotter }
-
-// Commit implements snapshots.Snapshotter.
-func (d *durableLayers) Commit(ctx context.Context, name, key string, opts ...snapshots.Opt) error {
-	mounts, err := d.Mounts(ctx, key)
-	if err != nil {
-		return err
-	}
-	if err := dataroot.Sync(archive.Layers(mounts)[0]); err != nil {
-		return err
-	}
-	return d.Snapshotter.Commit(ctx, name, key, opts...)
 }
