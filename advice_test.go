@@ -30,6 +30,8 @@ func dockerMentions() map[string][]string {
 		"internal/worker/dataplane/kernel/switch.go": {"docker swarm leave"},
 		// Docker's rollback returns to the previous spec, which need not be in the history.
 		"internal/core/rollback/target.go": {"docker service rollback"},
+		// `skep disk prune` keeps tagged images that no registry has.
+		"internal/worker/runtime/containerd/spaceusers.go": {"docker image prune"},
 		// Volumes with a driver or options, and cluster volumes.
 		"internal/control/volumemover/remove.go":                    {"docker volume rm"},
 		"internal/edge/cli/servicecmd/clustervolume.go":             {"docker volume rm"},

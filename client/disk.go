@@ -24,6 +24,9 @@ type NodeDisk struct {
 	BuildCache int64 `json:"build_cache"`
 	Volumes    int64 `json:"volumes"`
 	Containers int64 `json:"containers"`
+	// Other is the rest of the data root, such as the swarm's state, its backups, old copies of volumes and damaged files.
+	// Nodes before 1.2.0 omit it.
+	Other int64 `json:"other,omitempty"`
 	// Damaged is the size of the damaged files that the node has set aside, which RemoveDamagedFiles removes.
 	Damaged int64 `json:"damaged,omitempty"`
 	// Reclaimable estimates what PruneDisks would free.
@@ -40,7 +43,7 @@ func (c *Client) ListDisks(ctx context.Context, nodes []string) ([]NodeDisk, err
 }
 
 // PruneDisks removes the build cache and unneeded images from nodes, or from all without any, and returns their disk usage
-// afterwards. It keeps the images that were loaded or built by hand.
+// afterwards. It keeps the tagged images that were loaded or built by hand.
 func (c *Client) PruneDisks(ctx context.Context, nodes []string) ([]NodeDisk, error) {
 	return callList[NodeDisk](ctx, c, post("/disks/prune", params(map[string]any{"node": nodes}), nil))
 }
@@ -51,12 +54,12 @@ func (c *Client) RemoveDamagedFiles(ctx context.Context, nodes []string) ([]Node
 	return callList[NodeDisk](ctx, c, del("/disks/damaged", params(map[string]any{"node": nodes})))
 }
 
-// AutoPrune returns whether nodes that are low on space remove unneeded pulled images.
+// AutoPrune returns whether nodes that are low on space remove unneeded images.
 func (c *Client) AutoPrune(ctx context.Context) (*skepv1.AutoPrune, error) {
 	return call[skepv1.AutoPrune](ctx, c, get("/disks/auto-prune", nil))
 }
 
-// SetAutoPrune sets whether nodes that are low on space remove unneeded pulled images.
+// SetAutoPrune sets whether nodes that are low on space remove unneeded images.
 func (c *Client) SetAutoPrune(ctx context.Context, req *skepv1.AutoPrune) (*skepv1.AutoPrune, error) {
 	return call[skepv1.AutoPrune](ctx, c, post("/disks/auto-prune", nil, req))
 }

@@ -130,6 +130,8 @@ func TestBootOnFullDisk(t *testing.T) {
 	}
 	want("disk auto-prune", "is on")
 	want("disk auto-prune off", "is off")
-	want("status", "`skep disk auto-prune on`")
+	if out, _ := s.Skep(t, "m1", "status"); strings.Contains(out, "auto-prune") {
+		t.Errorf("status advises auto-prune for a node without images:\n%s", out)
+	}
 	want("disk auto-prune on", "is on")
 }

@@ -37,7 +37,7 @@ func (p *oldPulledImage) upgraded(t *testing.T) {
 	t.Helper()
 	p.u.wantSkep("m1", "nodes defaults", "skep disk auto-prune on")
 	time.Sleep(time.Until(p.due))
-	p.low.WantProblem(t, "m1", time.Minute, "little space is left", "`skep disk auto-prune on`")
+	p.low.WantProblem(t, "m1", time.Minute, "little space is left")
 	p.low.Docker(t, "m1", "image", "inspect", p.ref)
 	p.low.wantSkep("m1", "disk auto-prune on", "is on")
 	harness.Eventually(t, time.Minute, "the removal is logged", func() error {

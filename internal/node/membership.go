@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 const (
@@ -228,13 +229,13 @@ func (s *membership) referencedImages(ctx context.Context, names []string) ([]st
 	return m.agent.ReferencedImages(ctx, names)
 }
 
-// imagesKeptWhenLow returns which of its images this node must keep although it is low on space.
-func (s *membership) imagesKeptWhenLow(ctx context.Context, names []string) ([]string, error) {
+// autoPruneMode returns what this node removes by itself to free space.
+func (s *membership) autoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
 	m := s.current()
 	if m == nil {
-		return names, nil
+		return runtime.AutoPruneOff, nil
 	}
-	return m.agent.ImagesKeptWhenLow(ctx, names)
+	return m.agent.AutoPruneMode(ctx)
 }
 
 // Reach implements cluster.Manager.

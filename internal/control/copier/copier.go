@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -125,7 +126,9 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	}
 	if req.GetReferenced() {
 		autoPrune, _ := imagecopies.AutoPrune(s)
-		return &skepv1.NeededImagesResponse{Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true, AutoPrune: autoPrune}, nil
+		return &skepv1.NeededImagesResponse{
+			Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true, AutoPrune: autoPrune, PruneEarly: releasedefaults.Adopted(s),
+		}, nil
 	}
 	resp := new(skepv1.NeededImagesResponse)
 	for _, i := range imagecopies.Look(s, new(history.Images)).Images {

@@ -223,7 +223,7 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	}
 	reply, err := c.callTest(ctx, s, slot.NodeID(), call)
 	result.OnlyVerified = reply.GetOnlyVerified() != ""
-	switch noRoom := fmt.Sprintf("%.200s: free some space, as with `skep disk prune`", reply.GetOnlyVerified()); {
+	switch noRoom := fmt.Sprintf("%.200s: free some space; `skep disk` shows what uses it", reply.GetOnlyVerified()); {
 	case err != nil:
 	case result.GetOnlyVerified() && slot.Config.Test != nil:
 		result.Skipped, result.Error = true, "the backup was read and verified, but the test command did not run, because "+noRoom

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"strings"
+
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
@@ -8,9 +10,11 @@ import (
 
 const autoPruneOn = "skep disk auto-prune on"
 
-// autoPruneAdvice returns the end of the problem of a node that is low on space, in a swarm that has auto-prune off.
+// autoPruneAdvice returns the end of the problem of a node that is low on space, if auto-prune is off and would
+// free some.
 func (e *evaluation) autoPruneAdvice(l nodespec.Lack) string {
-	if l.Name != nodespec.LacksSpace || !e.State.Allows(feature.LevelSafeguards) {
+	wouldFree := l.Name == nodespec.LacksSpace && strings.Contains(l.Text, imagecopies.UnusedPulled)
+	if !wouldFree || !e.State.Allows(feature.LevelSafeguards) {
 		return ""
 	}
 	if on, _ := imagecopies.AutoPrune(e.State); on {

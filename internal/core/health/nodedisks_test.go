@@ -29,11 +29,27 @@ func TestRepairIsANote(t *testing.T) {
 	}
 }
 
+func TestAutoPruneIsNotAdvisedInVain(t *testing.T) {
+	w := newWorld(t, nil)
+	w.node(1, "n2", func(n *api.Node) {
+		n.Description.Engine.Labels[nodespec.LacksLabel+nodespec.LacksSpace] = "the disk is full (volumes 2GB)"
+	})
+	tx := store.Begin(w.state, w.state.Index()+1, at(2))
+	if err := tx.RaiseLevel(rand.NewChaCha8([32]byte{}), feature.LevelRecovery, ""); err != nil {
+		t.Fatal(err)
+	}
+	w.state = tx.Commit(w.state.Index() + 1)
+	problems := strings.Join(health.Evaluate(w.input(60), at(60)).GetProblems(), " ")
+	if !strings.Contains(problems, "the disk is full") || strings.Contains(problems, "auto-prune") {
+		t.Error(problems)
+	}
+}
+
 func TestNewDefaultsAreOffered(t *testing.T) {
 	w := newWorld(t, nil)
 	w.add(0, 1, "n1", running, running)
 	w.node(1, "n2", func(n *api.Node) {
-		n.Description.Engine.Labels[nodespec.LacksLabel+nodespec.LacksSpace] = "the disk is full"
+		n.Description.Engine.Labels[nodespec.LacksLabel+nodespec.LacksSpace] = "the disk is full (unused pulled images 2GB)"
 		n.Description.Engine.Labels[feature.LevelLabel] = strconv.Itoa(int(feature.LevelSafeguards))
 	})
 	random := rand.NewChaCha8([32]byte{})

@@ -8,11 +8,14 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
+// UnusedPulled is what a node that is low on space calls the images that auto-prune removes with the defaults of any release.
+const UnusedPulled = "unused pulled images"
+
 func autoPrune() store.Setting[*skepv1.AutoPrune] {
 	return store.Setting[*skepv1.AutoPrune]{Kind: model.AutoPruneKind, Description: "whether nodes remove images when space is low"}
 }
 
-// AutoPrune reports whether nodes that are low on space remove the pulled images that are not Referenced. chosen is false
+// AutoPrune reports whether nodes that are low on space remove images that are not Referenced. chosen is false
 // in a swarm that is older than the setting, until an admin sets it.
 func AutoPrune(s *store.Snapshot) (on, chosen bool) {
 	stored := autoPrune().Get(s)

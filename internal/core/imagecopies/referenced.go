@@ -16,6 +16,9 @@ import (
 // Referenced returns those of some digests and tags, in their short form, by which a service, a revision, a
 // deployment or a task that has not ended names an image. A tag counts only where it has no digest beside it.
 func Referenced(s *store.Snapshot, names []string) []string {
+	if len(names) == 0 {
+		return nil
+	}
 	images := slices.Concat(new(history.Images).In(s), deployments.Images(s))
 	for service := range s.Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {

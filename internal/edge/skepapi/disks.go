@@ -52,11 +52,11 @@ func (a *API) diskEndpoints() []Endpoint {
 		}),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/disks/auto-prune", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
-			Doc: "Says whether nodes that are low on space remove unneeded pulled images.",
+			Doc: "Says whether nodes that are low on space remove unneeded images.",
 		}, skepv1.NewDisksClient, skepv1.DisksClient.GetAutoPrune, nil),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/disks/auto-prune", Role: users.Admin, Summary: "set the automatic pruning of images",
-			Doc: "Sets whether nodes that are low on space remove unneeded pulled images.",
+			Doc: "Sets whether nodes that are low on space remove unneeded images.",
 		}, skepv1.NewDisksClient, skepv1.DisksClient.SetAutoPrune, func(r *http.Request, req *skepv1.AutoPrune) {
 			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),

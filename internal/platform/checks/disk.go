@@ -24,6 +24,14 @@ const (
 	leastBytes  = 512 << 20
 )
 
+// Early pruning starts below both pruneStartPercent and pruneStartBytes of free space, and stops at pruneStopPercent or
+// pruneStopBytes. On a tiny disk, where those are low already, it goes on to pruneLeastBytes.
+const (
+	pruneStartPercent, pruneStartBytes = 15, 20 << 30
+	pruneStopPercent, pruneStopBytes   = 25, 30 << 30
+	pruneLeastBytes                    = leastBytes + 128<<20
+)
+
 // A disk is full below fullBytes. Root may still write to the blocks that ext4 reserves for it, unless fewer than
 // fullBytesForRoot are free: the file system keeps up to half of those to itself.
 const (
@@ -106,6 +114,24 @@ func LowSpace(dir string) (low bool, used int64) {
 	}
 	text, _ := shortage(&fs, dir)
 	return text != "", int64(fs.Blocks-fs.Bfree) * fs.Bsize
+}
+
+// PruneMarks reports whether early pruning starts on the file system of dir, and whether it continues once it has started.
+// Both are true while space is low.
+func PruneMarks(dir string) (starts, continues bool) {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return false, false
+	}
+	if hasFewInodes(&fs) {
+		return true, true
+	}
+	return pruneMarks(fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize))
+}
+
+func pruneMarks(free, size uint64) (starts, continues bool) {
+	return isLittle(free, size) || free < min(size*pruneStartPercent/100, pruneStartBytes),
+		free < pruneLeastBytes || free < min(size*pruneStopPercent/100, pruneStopBytes)
 }
 
 func isLittle(free, size uint64) bool {

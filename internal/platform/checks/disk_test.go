@@ -26,6 +26,27 @@ func TestIsLittle(t *testing.T) {
 	}
 }
 
+func TestPruneMarks(t *testing.T) {
+	const mega, giga = uint64(1) << 20, uint64(1) << 30
+	for name, c := range map[string]struct {
+		free, size        uint64
+		starts, continues bool
+	}{
+		"14 %":                   {14 * giga, 100 * giga, true, true},
+		"15 %":                   {15 * giga, 100 * giga, false, true},
+		"25 %":                   {25 * giga, 100 * giga, false, false},
+		"19 GiB of a large disk": {19 * giga, 1000 * giga, true, true},
+		"20 GiB of a large disk": {20 * giga, 1000 * giga, false, true},
+		"30 GiB of a large disk": {30 * giga, 1000 * giga, false, false},
+		"low on a tiny disk":     {500 * mega, 2 * giga, true, true},
+		"almost low":             {600 * mega, 2 * giga, false, true},
+	} {
+		if starts, continues := pruneMarks(c.free, c.size); starts != c.starts || continues != c.continues {
+			t.Errorf("%s: starts is %v, and continues is %v", name, starts, continues)
+		}
+	}
+}
+
 type largeVolume struct{}
 
 func (largeVolume) SpaceUsers() string  { return "volumes 1MB" }

@@ -28,21 +28,25 @@ func NewSizer(root string) Sizer {
 	return s
 }
 
-// Size returns the bytes that are allocated for a path relative to the data root, with all below it. It skips what it
-// cannot read, and counts a file with several links once.
-func (s Sizer) Size(ctx context.Context, rel string) (bytes int64) {
+// Size returns the bytes that are allocated for a path relative to the data root, with all below it but the
+// directories in except. It skips what it cannot read, and counts a file with several links once.
+func (s Sizer) Size(ctx context.Context, rel string, except ...string) (bytes int64) {
 	top := filepath.Join(s.root, rel)
 	for dir := top; len(dir) > len(s.root); dir = filepath.Dir(dir) {
 		if s.mounted[dir] {
 			return 0
 		}
 	}
+	skipped := map[string]bool{}
+	for _, dir := range except {
+		skipped[filepath.Join(s.root, dir)] = true
+	}
 	linked := map[uint64]bool{}
 	_ = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error { // it fails only with ctx
 		if err != nil {
 			return ctx.Err()
 		}
-		if s.mounted[path] && entry.IsDir() {
+		if (s.mounted[path] || skipped[path]) && entry.IsDir() {
 			return fs.SkipDir
 		}
 		if info, err := entry.Info(); err == nil {

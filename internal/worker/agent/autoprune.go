@@ -5,20 +5,23 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// ImagesKeptWhenLow returns those of some digests and tags whose images a node that is low on space must keep: the ones
-// that the swarm refers to, or all unless the swarm has auto-prune on.
-func (a *Agent) ImagesKeptWhenLow(ctx context.Context, names []string) ([]string, error) {
+// AutoPruneMode asks the leader what this node is to remove by itself. After an error, that is nothing.
+func (a *Agent) AutoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
 	leader, err := a.imagesClient()
 	if err != nil {
-		return nil, err
+		return runtime.AutoPruneOff, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Digests: names, Referenced: true})
-	if !resp.GetAutoPrune() {
-		return names, wire.FromStatus(err)
+	switch resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Referenced: true}); {
+	case !resp.GetAutoPrune():
+		return runtime.AutoPruneOff, wire.FromStatus(err)
+	case resp.GetPruneEarly():
+		return runtime.AutoPruneEarly, nil
+	default:
+		return runtime.AutoPrunePulled, nil
 	}
-	return resp.GetDigests(), nil
 }

@@ -88,18 +88,43 @@ type ImageSharer interface {
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
 }
 
-// ImageCleaner removes the images that nothing needs and that no user has loaded or built by hand. A runtime need not
-// have it.
+// ImageCleaner removes the images that nothing needs, except tagged ones that a user has loaded or built by hand. A runtime
+// need not have it.
 type ImageCleaner interface {
 	// KeepReferencedImages sets the function that selects, of some digests and tags, those that the swarm refers to. Until
 	// then, or if that fails, no image is cleaned up.
 	KeepReferencedImages(referenced NeededImages)
-	// CleanImages returns the number and the size of the images that it has removed, or with dryRun would remove.
-	CleanImages(ctx context.Context, dryRun bool) (count int, bytes uint64, _ error)
-	// KeepFromAutoPrune is like KeepReferencedImages, for the pulled images that are removed while space is low.
-	KeepFromAutoPrune(kept NeededImages)
-	// CompressedSize returns the size of the compressed layers, which images keep beside their unpacked files.
-	CompressedSize(ctx context.Context) (bytes uint64, _ error)
+	// CleanImages returns the number and the size of the images that it has removed, or in a dry run would remove.
+	CleanImages(ctx context.Context, opts CleanOptions) (count int, bytes uint64, _ error)
+	// FollowAutoPrune sets the function that returns the swarm's mode. Until then, or if that fails, it is AutoPruneOff.
+	FollowAutoPrune(mode func(context.Context) (AutoPruneMode, error))
+	// LayerUsage measures the layers on the disk.
+	LayerUsage(ctx context.Context) (LayerUsage, error)
+}
+
+// CleanOptions restricts CleanImages.
+type CleanOptions struct {
+	DryRun bool
+	// KeepUntagged keeps the images that were loaded or built by hand even if they have no tag.
+	KeepUntagged bool
+}
+
+// AutoPruneMode is what a node removes by itself, and when.
+type AutoPruneMode int
+
+const (
+	// AutoPruneOff removes nothing.
+	AutoPruneOff AutoPruneMode = iota
+	// AutoPrunePulled removes pulled images while space is low.
+	AutoPrunePulled
+	// AutoPruneEarly begins before space is low. It also removes untagged images, and as a last resort the build cache.
+	AutoPruneEarly
+)
+
+// LayerUsage is the size of layers, both compressed and unpacked, in bytes.
+type LayerUsage struct {
+	// BuildCache is what only the build cache keeps, with the files of build contexts. Images is all the rest.
+	Images, BuildCache int64
 }
 
 // LayerSharer is the part of an ImageSharer that lets nodes download layers from each other.

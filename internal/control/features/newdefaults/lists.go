@@ -31,6 +31,7 @@ func changes(s *store.Snapshot) []*skepv1.DefaultChange {
 		{Name: "oom-scores", Text: "a node that is out of memory prefers other victims to protected services and those within their reservation"},
 		{Name: "rollback-keeps", Text: "the rollback of a stack keeps its jobs and migrations, and a protected service whose tag has moved"},
 		{Name: "git-rollback-more", Text: "a failed commit is also rolled back in scheduled jobs, and in start-first services that write data"},
+		{Name: "early-auto-prune", Text: "auto-prune starts below 15 % of free space, and also removes untagged images and the build cache"},
 	}
 }
 

@@ -18,9 +18,9 @@ func diskCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "disk [NODE…]",
 		Short: "Show and free the disk space of nodes",
 		Long: `Show the size and the free space of the file system of each node's data root, and what uses it. IMAGES
-includes their compressed layers, and CONTAINERS their logs. RECLAIMABLE estimates what skep disk prune
-would free. skep volume ls shows the size of each volume, and the old copies that moves and restores have
-kept, which VOLUMES omits. The command fails if no node responds.`,
+includes their compressed layers, and CONTAINERS their logs. OTHER is the rest of the data root, such as the
+swarm's state, its backups, and the old copies of volumes that skep volume ls shows. RECLAIMABLE estimates
+what skep disk prune would free. The command fails if no node responds.`,
 		Example: `  skep disk
   skep disk prune`,
 		Args: cmdutil.Args(0, -1),
@@ -48,10 +48,10 @@ func diskPruneCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "prune [NODE…]",
 		Short: "Remove unneeded images and the build cache",
 		Long: `Remove the build cache from all nodes, or from the named ones, and the images that were pulled, copied
-from another node or built by a deployment.
+from another node or built by a deployment, or that have no tag.
 
 It keeps each image that a container uses, or that a service or one of its revisions names, so rollbacks
-still work. It never removes volumes, logs, or the images that you have loaded or built by hand.
+still work. It never removes volumes, logs, or tagged images that you have loaded or built by hand.
 
 With --damaged, it instead removes the damaged files that the named nodes have set aside in a repair.
 They may include the file systems of standalone containers, so a node refuses while a container has run
@@ -98,7 +98,10 @@ func diskAutoPruneCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Show or set whether nodes remove images when space is low",
 		Long: `Show or set whether nodes that are low on space remove pulled images, the oldest first, until they have
 enough. They keep each image that a container uses, or that a service or one of its revisions names, and
-all images that were loaded, built or tagged. Each removal is in the node's log.
+all tagged images that no registry has. Each removal is in the node's log.
+
+With the defaults of 1.2, nodes also remove images without a tag. They start below both 15 % and 20 GiB of
+free space, and stop at 25 % or 30 GiB. If space is still low then, they remove the build cache.
 
 It is on in swarms that Skep 1.1.0 or later has created.`,
 		Example:   `  skep disk auto-prune on`,
@@ -114,7 +117,7 @@ It is on in swarms that Skep 1.1.0 or later has created.`,
 			}
 			return cmdutil.Show(c.Context(), a, call, func(setting *skepv1.AutoPrune) error {
 				if setting.GetOn() {
-					a.Infof("Auto-prune is on: nodes that are low on space remove the pulled images that nothing needs.")
+					a.Infof("Auto-prune is on: nodes that are low on space remove the images that nothing needs.")
 				} else {
 					a.Infof("Auto-prune is off: nodes keep their images when space is low.")
 				}
@@ -131,11 +134,11 @@ func printDamaged(a *cmdutil.App, d skepclient.NodeDisk) {
 }
 
 func printDisks(a *cmdutil.App, disks []skepclient.NodeDisk) error {
-	header := []string{"NODE", "SIZE", "FREE", "IMAGES", "BUILD CACHE", "VOLUMES", "CONTAINERS", "RECLAIMABLE"}
+	header := []string{"NODE", "SIZE", "FREE", "IMAGES", "BUILD CACHE", "VOLUMES", "CONTAINERS", "OTHER", "RECLAIMABLE"}
 	var rows [][]string
 	for _, d := range disks {
 		row := []string{d.Hostname}
-		for _, bytes := range []int64{d.Size, d.Free, d.Images, d.BuildCache, d.Volumes, d.Containers, d.Reclaimable} {
+		for _, bytes := range []int64{d.Size, d.Free, d.Images, d.BuildCache, d.Volumes, d.Containers, d.Other, d.Reclaimable} {
 			if d.Error != "" {
 				row = append(row, "-")
 			} else {

@@ -1,10 +1,10 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -29,13 +29,15 @@ func (a *API) describeDisk(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) pruneDisk(w http.ResponseWriter, r *http.Request) error {
 	var disk client.NodeDisk
-	var cacheErr error
 	// Removing something is a write too.
 	dataroot.ReleaseReserve(a.cfg.DataRoot)
 	// The cache goes first, as it holds on to the layers of images. They are removed even if the builder cannot start.
-	disk.Freed, cacheErr = a.pruneBuildCache(r)
+	before, _ := a.layerUsage(r) // respondWithDisk reports the error
+	cacheErr := a.pruneBuildCache(r)
+	after, _ := a.layerUsage(r)
+	disk.Freed = max(0, before.BuildCache-after.BuildCache)
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
-		count, bytes, err := cleaner.CleanImages(r.Context(), false)
+		count, bytes, err := cleaner.CleanImages(r.Context(), runtime.CleanOptions{})
 		if err != nil {
 			return err
 		}
@@ -79,31 +81,56 @@ func checkDamagedUnused(dataRoot string, containers []*container.InspectResponse
 		"copy what you need from them, stop them, and try again", strings.Join(users, ", "))
 }
 
-// pruneBuildCache removes what no running build uses, and returns its size without the layers that images keep.
-func (a *API) pruneBuildCache(r *http.Request) (int64, error) {
-	records, err := a.buildCache(r)
-	if err != nil {
-		return 0, err
-	}
+// pruneBuildCache removes what no running build uses.
+func (a *API) pruneBuildCache(r *http.Request) error {
 	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "/build/prune?all=1", http.NoBody)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	var failure error
 	prune := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { failure = a.pruneBuilds(w, r) })
 	resp, err := httpapi.InProcess(prune, r).RoundTrip(req)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // in memory
 	if failure != nil {
-		return 0, failure
+		return failure
 	}
 	if resp.StatusCode != http.StatusOK {
-		return 0, fmt.Errorf("the builder responds with status %d", resp.StatusCode)
+		return fmt.Errorf("the builder responds with status %d", resp.StatusCode)
 	}
 	_, err = io.Copy(io.Discard, resp.Body)
-	return buildUsage(records).Reclaimable, err
+	return err
+}
+
+// layerUsage measures the images and the build cache.
+func (a *API) layerUsage(r *http.Request) (runtime.LayerUsage, error) {
+	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
+		return cleaner.LayerUsage(r.Context())
+	}
+	images, err := a.imageUsage(r)
+	if err != nil {
+		return runtime.LayerUsage{}, err
+	}
+	return runtime.LayerUsage{Images: images.TotalSize}, nil
+}
+
+// measureFiles returns the space that is allocated for the volumes, and for the files that have no column of their own.
+func (a *API) measureFiles(ctx context.Context) (volumes, other int64, _ error) {
+	all, err := a.engine.ListVolumes(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	counted := []string{
+		"containerd/root/io.containerd.content.v1.content/blobs", "containerd/root/io.containerd.snapshotter.v1.overlayfs/snapshots",
+		"buildkit/contexts", "containers",
+	}
+	ofVolumes := dataroot.NewSizer(filepath.Join(a.cfg.DataRoot, "volumes")) // which may be a separate disk
+	for _, v := range all {
+		volumes, counted = volumes+ofVolumes.Size(ctx, v.Name), append(counted, filepath.Join("volumes", v.Name))
+	}
+	return volumes, dataroot.NewSizer(a.cfg.DataRoot).Size(ctx, ".", counted...), ctx.Err()
 }
 
 // respondWithDisk adds the current usage to disk, and sends that.
@@ -114,31 +141,21 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 	}
 	disk.Size, disk.Free = int64(fs.Blocks)*fs.Bsize, int64(fs.Bavail)*fs.Bsize
 	disk.VolumeDiskSize, disk.VolumeDiskFree = separateDisk(filepath.Join(a.cfg.DataRoot, "volumes"), a.cfg.DataRoot)
-	images, err := a.imageUsage(r)
+	layers, err := a.layerUsage(r)
 	if err != nil {
 		return err
 	}
-	volumes, err := a.volumeUsage(r)
-	if err != nil {
+	disk.Images, disk.BuildCache, disk.Reclaimable = layers.Images, layers.BuildCache, layers.BuildCache
+	if disk.Volumes, disk.Other, err = a.measureFiles(r.Context()); err != nil {
 		return err
-	}
-	records, err := a.buildCache(r)
-	if err != nil { // the builder may not start on a full disk
-		a.log.LogAttrs(r.Context(), slog.LevelWarn, "the size of the build cache is not known", slog.Any("error", err))
 	}
 	disk.Damaged = dataroot.DamagedSize(r.Context(), a.cfg.DataRoot)
 	if disk.Containers, err = a.containerBytes(r); err != nil {
 		return err
 	}
-	cache := buildUsage(records)
-	disk.Images, disk.Volumes, disk.BuildCache, disk.Reclaimable = images.TotalSize, volumes.TotalSize, cache.TotalSize, cache.Reclaimable
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
-		_, bytes, _ := cleaner.CleanImages(r.Context(), true) // after an error, a prune would remove none
+		_, bytes, _ := cleaner.CleanImages(r.Context(), runtime.CleanOptions{DryRun: true}) // after an error, a prune would remove none
 		disk.Reclaimable += int64(bytes)
-		if bytes, err = cleaner.CompressedSize(r.Context()); err != nil {
-			return err
-		}
-		disk.Images += int64(bytes)
 	}
 	return httpapi.WriteJSON(w, http.StatusOK, []client.NodeDisk{disk})
 }

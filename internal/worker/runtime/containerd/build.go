@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/apparmor"
 	apibuild "github.com/moby/moby/api/types/build"
 
+	"github.com/skep-dev/skep/internal/platform/dataroot"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/build"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
@@ -68,6 +69,13 @@ func (e *Engine) Build(w http.ResponseWriter, r *http.Request, path string) erro
 
 // BuildFiles implements runtime.Builder.
 func (e *Engine) BuildFiles(key string) []string { return e.builder.Files().List(key) }
+
+// LayerUsage implements runtime.ImageCleaner.
+func (e *Engine) LayerUsage(ctx context.Context) (runtime.LayerUsage, error) {
+	u, err := e.images.LayerUsage(ctx)
+	u.BuildCache += dataroot.NewSizer(e.builder.Files().Dir).Size(ctx, ".")
+	return u, err
+}
 
 // BuildCache implements runtime.Builder.
 func (e *Engine) BuildCache(ctx context.Context) ([]apibuild.CacheRecord, error) {

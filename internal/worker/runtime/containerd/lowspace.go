@@ -2,37 +2,43 @@ package containerd
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/dataroot"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 const (
 	// spaceEvery is the interval at which free space is checked.
 	spaceEvery = 10 * time.Second
-	// pruneEvery is the interval at which images are pruned while space is low. Each time asks the leader.
+	// pruneEvery is the interval at which images are pruned while space is short. Each time asks the leader.
 	pruneEvery = 30 * time.Second
 	// A measurement is repeated after measureEvery, or when the used space has changed by one part in measureChange. At most
 	// one part in measureRest of the time is spent on measuring.
 	measureEvery  = 10 * time.Minute
 	measureChange = 20
 	measureRest   = 20
+	// adviseFor replaces measureEvery for a measurement that advises a command, since a service may need the images by then.
+	adviseFor = time.Minute
 )
 
-// watchSpace keeps the reserve until ctx ends. While space is low, it prunes images and measures what uses the space.
+// watchSpace keeps the reserve and prunes images until ctx ends. While space is low, it measures what uses the space.
 func (e *Engine) watchSpace(ctx context.Context) error {
-	isLow := func() bool { low, _ := checks.LowSpace(e.cfg.Root); return low }
 	var pruned time.Time
+	timedOut := false
 	for tick := time.Tick(spaceEvery); ; {
 		dataroot.FillReserve(e.cfg.Root)
-		if isLow() && e.boot.cause() == nil && time.Since(pruned) >= pruneEvery {
+		starts, continues := checks.PruneMarks(e.cfg.Root)
+		if isDue := starts || timedOut && continues; isDue && e.boot.cause() == nil && time.Since(pruned) >= pruneEvery {
 			pruned = time.Now()
 			prune, cancel := context.WithTimeout(ctx, pruneEvery)
-			if err := e.images.AutoPrune(prune, isLow); err != nil { // as in every node that is in no swarm
+			if err := e.autoPrune(prune); err != nil {
 				e.log.LogAttrs(ctx, slog.LevelDebug, "images were not pruned", slog.Any("error", err))
 			}
+			timedOut = prune.Err() != nil
 			cancel()
 		}
 		if low, used := checks.LowSpace(e.cfg.Root); !low {
@@ -50,7 +56,39 @@ func (e *Engine) watchSpace(ctx context.Context) error {
 	}
 }
 
+// autoPrune frees space as the swarm's mode says.
+func (e *Engine) autoPrune(ctx context.Context) error {
+	isLow := func() bool { low, _ := checks.LowSpace(e.cfg.Root); return low }
+	switch mode, err := e.images.AutoPruneMode(ctx); {
+	case mode == runtime.AutoPrunePulled && isLow():
+		return e.images.AutoPrune(ctx, false, isLow)
+	case mode != runtime.AutoPruneEarly:
+		return err
+	}
+	err := e.images.AutoPrune(ctx, true, func() bool { _, continues := checks.PruneMarks(e.cfg.Root); return continues })
+	return errors.Join(err, e.pruneBuildCacheIfLow(ctx))
+}
+
+// pruneBuildCacheIfLow is the last resort. The cache keeps the layers of removed images, and the builder leaves it a
+// gigabyte on any disk.
+func (e *Engine) pruneBuildCacheIfLow(ctx context.Context) error {
+	low, used := checks.LowSpace(e.cfg.Root)
+	if !low {
+		return nil
+	}
+	layers, err := e.LayerUsage(ctx)
+	if err != nil || layers.BuildCache <= used/smallUser {
+		return err
+	}
+	if err := e.builder.Prune(ctx); err != nil {
+		return err
+	}
+	e.log.LogAttrs(ctx, slog.LevelInfo, "removed the build cache, because space is low", slog.Int64("size_bytes", layers.BuildCache))
+	return nil
+}
+
 func (u *spaceUsage) isOutdated(used int64) bool {
 	age, changed := time.Since(u.measured), max(used-u.used, u.used-used) > u.used/measureChange
-	return age > measureRest*u.took && (changed || u.first || age > measureEvery)
+	adviceIsOld := u.removable > 0 && (u.used-used > u.removable/2 || age > adviseFor)
+	return age > measureRest*u.took && (changed || u.first || adviceIsOld || age > measureEvery)
 }

@@ -229,6 +229,29 @@ func (b *Builder) Cache(ctx context.Context) ([]build.CacheRecord, error) {
 	return p.cache(ctx)
 }
 
+// Prune removes all of the cache that no running build uses.
+func (b *Builder) Prune(ctx context.Context) error {
+	_ = os.RemoveAll(b.Files().Dir) // what a running build adds stays
+	p, done, err := b.use(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://skep-buildkit/build/prune?all=1", http.NoBody)
+	if err != nil {
+		return fmt.Errorf("prune the build cache: %w", err)
+	}
+	resp, err := p.transport.RoundTrip(r)
+	if err != nil {
+		return p.explain(ctx, err)
+	}
+	defer func() { _ = resp.Body.Close() }() // only read from
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("prune the build cache: %s", resp.Status)
+	}
+	return nil
+}
+
 // cache requests the build cache records from the process.
 func (p *process) cache(ctx context.Context) ([]build.CacheRecord, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://skep-buildkit/build/cache", http.NoBody)

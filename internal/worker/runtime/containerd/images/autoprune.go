@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -25,27 +23,35 @@ const (
 	ownLabel = "skep.own"
 )
 
-// KeepFromAutoPrune implements runtime.ImageCleaner.
-func (s *Store) KeepFromAutoPrune(kept runtime.NeededImages) {
+// FollowAutoPrune implements runtime.ImageCleaner.
+func (s *Store) FollowAutoPrune(mode func(context.Context) (runtime.AutoPruneMode, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keptWhenLow = kept
+	s.autoPrune = mode
 }
 
-// AutoPrune removes the pulled images that neither a container nor the swarm needs, the oldest first, while isLow
-// reports that space is low.
-func (s *Store) AutoPrune(ctx context.Context, isLow func() bool) error {
-	ctx = s.ns(ctx)
+// AutoPruneMode returns the swarm's mode.
+func (s *Store) AutoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
 	s.mu.Lock()
-	ask := s.keptWhenLow
+	ask := s.autoPrune
 	s.mu.Unlock()
+	if ask == nil {
+		return runtime.AutoPruneOff, nil
+	}
+	return ask(ctx)
+}
+
+// AutoPrune removes the pulled images that neither a container nor the swarm needs, the oldest first, while needsSpace
+// reports true. With untagged, it also removes those without a tag, wherever they came from.
+func (s *Store) AutoPrune(ctx context.Context, untagged bool, needsSpace func() bool) error {
+	ctx = s.ns(ctx)
 	all, err := s.all(ctx)
 	if err != nil {
 		return err
 	}
-	users := s.cfg.Users()
-	unneeded, err := unselected(ctx, ask, slices.DeleteFunc(slices.Collect(maps.Values(all)), func(n *namedImage) bool {
-		return len(users[n.ID]) > 0 || s.now().Sub(n.updated).Abs() < justPulled || !s.onlyPulled(ctx, n)
+	unneeded, err := s.unreferenced(ctx, slices.DeleteFunc(s.withoutContainer(all), func(n *namedImage) bool {
+		removable := untagged && s.lostTag(n) || s.onlyPulled(ctx, n)
+		return !removable || s.age(n) < justPulled
 	}))
 	if err != nil {
 		return err
@@ -53,15 +59,13 @@ func (s *Store) AutoPrune(ctx context.Context, isLow func() bool) error {
 	slices.SortFunc(unneeded, func(a, b *namedImage) int { return a.updated.Compare(b.updated) })
 	var errs []error
 	for _, n := range unneeded {
-		if !isLow() {
+		if !needsSpace() {
 			break
 		}
-		switch _, err := s.RemoveImage(ctx, n.ID, true); {
-		case err == nil:
-			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed a pulled image that nothing needs, because space is low",
+		removed, err := s.removeIfUnchanged(ctx, n)
+		if errs = append(errs, err); removed {
+			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that nothing needs, because space is low",
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(slices.Concat(n.tags, n.digests), ", ")))
-		case model.KindOf(err) != model.Conflict: // else a container uses it now
-			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)

@@ -45,11 +45,11 @@ func TestAutoPrune(t *testing.T) {
 	pull("pushed")
 
 	var failure error
-	n.KeepFromAutoPrune(func(context.Context, []string) ([]string, error) { return []string{host + "/referenced:1"}, failure })
+	n.KeepReferencedImages(func(context.Context, []string) ([]string, error) { return []string{host + "/referenced:1"}, failure })
 	prune := func(room int, want ...string) {
 		t.Helper()
 		before := n.names(t)
-		if err := n.AutoPrune(ctx, func() bool { return len(n.names(t)) > room }); !errors.Is(err, failure) {
+		if err := n.AutoPrune(ctx, false, func() bool { return len(n.names(t)) > room }); !errors.Is(err, failure) {
 			t.Fatal(err)
 		}
 		var removed []string
@@ -67,10 +67,6 @@ func TestAutoPrune(t *testing.T) {
 	failure = errors.New("no leader")
 	prune(0)
 	failure = nil
-	before, err := n.CompressedSize(ctx)
 	prune(6, "old")
 	prune(0, "new")
-	if after, _ := n.CompressedSize(ctx); err != nil || after == 0 || after >= before {
-		t.Errorf("the compressed layers had %d bytes, and have %d: %v", before, after, err)
-	}
 }

@@ -8,14 +8,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
-// This file removes the images that the swarm has put on the node, and no longer refers to.
+// This file removes unneeded images that the swarm has put on the node, or that have lost their tag.
 
 const (
 	// keepBuilt is how long an image that a deployment has built stays without a container.
@@ -38,16 +37,26 @@ func (n *namedImage) builtByDeployment() bool {
 	return len(tags) > 0 && !slices.ContainsFunc(n.tags, func(tag string) bool { return !slices.Contains(tags, tag) })
 }
 
-// unreferenced returns those of some images to which no service, revision, deployment or task of the swarm refers.
+// age returns the time since an image last got a name.
+func (s *Store) age(n *namedImage) time.Duration { return s.now().Sub(n.updated).Abs() }
+
+// lostTag reports whether an image has no tag, and is not a new one that may be about to get a tag or a container.
+func (s *Store) lostTag(n *namedImage) bool {
+	return len(n.tags) == 0 && (!n.neverTagged || s.age(n) >= deploying)
+}
+
+// withoutContainer returns the images that no container uses.
+func (s *Store) withoutContainer(all map[string]*namedImage) []*namedImage {
+	users := s.cfg.Users()
+	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(n *namedImage) bool { return len(users[n.ID]) > 0 })
+}
+
+// unreferenced returns those of some images to which no service, revision, deployment or task of the swarm refers. It
+// returns none if it cannot ask.
 func (s *Store) unreferenced(ctx context.Context, list []*namedImage) ([]*namedImage, error) {
 	s.mu.Lock()
 	ask := s.referenced
 	s.mu.Unlock()
-	return unselected(ctx, ask, list)
-}
-
-// unselected returns those of some images of which ask selects no reference. It returns none if ask is nil.
-func unselected(ctx context.Context, ask runtime.NeededImages, list []*namedImage) ([]*namedImage, error) {
 	if ask == nil || len(list) == 0 {
 		return nil, nil
 	}
@@ -66,37 +75,41 @@ func unselected(ctx context.Context, ask runtime.NeededImages, list []*namedImag
 
 // references returns the digests and tags by which a service may name an image.
 func (n *namedImage) references() []string {
-	names := slices.Concat(n.pins(), n.tags, []string{n.ID})
+	names := slices.Concat(n.pins(), n.tags, []string{n.ID, docker.ShortID(n.ID) + ":latest"}) // a short ID is parsed as a name
 	for target := range n.targets {
 		names = append(names, target.String())
 	}
 	return names
 }
 
+// isCleanable reports whether CleanImages removes an image that nothing needs.
+func (s *Store) isCleanable(ctx context.Context, n *namedImage, opts runtime.CleanOptions) bool {
+	tagged := len(n.tags) > 0
+	awaitsService := tagged && s.age(n) < deploying
+	return !opts.KeepUntagged && s.lostTag(n) || n.builtByDeployment() && !awaitsService || s.pulled(ctx, n) || !tagged && s.copied(ctx, n)
+}
+
 // CleanImages implements runtime.ImageCleaner.
-func (s *Store) CleanImages(ctx context.Context, dryRun bool) (count int, bytes uint64, _ error) {
+func (s *Store) CleanImages(ctx context.Context, opts runtime.CleanOptions) (count int, bytes uint64, _ error) {
 	ctx = s.ns(ctx)
 	all, err := s.all(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	users := s.cfg.Users()
-	unused, err := s.unreferenced(ctx, slices.DeleteFunc(slices.Collect(maps.Values(all)), func(n *namedImage) bool {
-		awaitsService := len(n.tags) > 0 && time.Since(n.updated) < deploying
-		replaceable := n.builtByDeployment() && !awaitsService || s.pulled(ctx, n) || s.copied(ctx, n)
-		return len(users[n.ID]) > 0 || !replaceable
+	unused, err := s.unreferenced(ctx, slices.DeleteFunc(s.withoutContainer(all), func(n *namedImage) bool {
+		return !s.isCleanable(ctx, n, opts)
 	}))
 	if err != nil {
 		return 0, 0, err
 	}
-	holders, blobs := layerHolders(all), blobHolders(all)
+	release := s.releaser(all)
 	for _, n := range unused {
-		size := s.releaseLayers(ctx, holders, n) + s.releaseBlobs(ctx, blobs, n)
-		if !dryRun {
-			if _, err := s.RemoveImage(ctx, n.ID, true); model.KindOf(err) == model.Conflict { // a container uses it now
-				continue
-			} else if err != nil {
+		size := release(ctx, n)
+		if !opts.DryRun {
+			if removed, err := s.removeIfUnchanged(ctx, n); err != nil {
 				return count, bytes, err
+			} else if !removed {
+				continue
 			}
 		}
 		count, bytes = count+1, bytes+size
@@ -104,37 +117,17 @@ func (s *Store) CleanImages(ctx context.Context, dryRun bool) (count int, bytes 
 	return count, bytes, nil
 }
 
-// CompressedSize implements runtime.ImageCleaner.
-func (s *Store) CompressedSize(ctx context.Context) (bytes uint64, _ error) {
-	ctx = s.ns(ctx)
-	all, err := s.all(ctx)
-	blobs := blobHolders(all)
-	for _, n := range all {
-		bytes += s.releaseBlobs(ctx, blobs, n)
-	}
-	return bytes, err
-}
-
-// blobHolders counts the images that have each compressed layer.
-func blobHolders(all map[string]*namedImage) map[digest.Digest]int {
-	holders := map[digest.Digest]int{}
-	for _, n := range all {
-		for _, layer := range n.manifest.Layers {
-			holders[layer.Digest]++
+// removeIfUnchanged removes an image, unless it has got a name or a container since it was listed.
+func (s *Store) removeIfUnchanged(ctx context.Context, listed *namedImage) (removed bool, _ error) {
+	n, err := s.find(ctx, listed.ID)
+	if err == nil {
+		if n.updated.After(listed.updated) || len(s.cfg.Users()[n.ID]) > 0 {
+			return false, nil
 		}
+		_, err = s.RemoveImage(ctx, n.ID, true)
 	}
-	return holders
-}
-
-// releaseBlobs is releaseLayers for compressed layers.
-func (s *Store) releaseBlobs(ctx context.Context, holders map[digest.Digest]int, n *namedImage) (size uint64) {
-	for _, layer := range n.manifest.Layers {
-		if holders[layer.Digest]--; holders[layer.Digest] > 0 {
-			continue
-		}
-		if info, err := s.cfg.Client.ContentStore().Info(ctx, layer.Digest); err == nil { // else not downloaded
-			size += uint64(max(0, info.Size))
-		}
+	if kind := model.KindOf(err); kind == model.NotFound || kind == model.Conflict {
+		return false, nil
 	}
-	return size
+	return err == nil, err
 }

@@ -12,5 +12,5 @@
 // reads large blobs; share.go copies images between nodes; damage.go removes corrupt content; inventory.go detects
 // images that containerd has lost; lease.go protects fetched content until it is used and frees the rest; unpack.go
 // keeps an image unnamed until it is unpacked, and repairs one that is not; repair.go restores damaged files of
-// unpacked layers; autoprune.go removes images while space is low.
+// unpacked layers; autoprune.go removes images while space is low; usage.go measures them.
 package images

@@ -35,6 +35,9 @@ import (
 // has lost its last name gets one here, which users never see.
 const danglingName = "dangling.skep.invalid/image"
 
+// neverTaggedLabel is on such a name if the image had no other before it.
+const neverTaggedLabel = "skep.never-tagged"
+
 // Config is what a Store needs. Only RemoveUnused may be left out.
 type Config struct {
 	Client *ctd.Client
@@ -83,6 +86,8 @@ type namedImage struct {
 	digests []string // name@digest
 	names   []string // containerd's names, the hidden one included
 	updated time.Time
+	// neverTagged is set if it was built or loaded without a name.
+	neverTagged bool
 	// targets are the manifests and indexes that names stand for, with these names. Builds make an index for each
 	// result, also where the image is the same.
 	targets map[digest.Digest][]string
@@ -104,10 +109,10 @@ type Store struct {
 	needed runtime.NeededImages     // nil until KeepImages sets it
 	// referenced is nil until KeepReferencedImages sets it.
 	referenced runtime.NeededImages
-	// keptWhenLow is nil until KeepFromAutoPrune sets it.
-	keptWhenLow runtime.NeededImages
-	waste       time.Time // when the last transfer failed, which may have left something; zero once that is removed
-	leases      []string  // to be ended
+	// autoPrune is nil until FollowAutoPrune sets it.
+	autoPrune func(context.Context) (runtime.AutoPruneMode, error)
+	waste     time.Time // when the last transfer failed, which may have left something; zero once that is removed
+	leases    []string  // to be ended
 	// checked are the times of the last checks of layers, by chain.
 	checked map[string]time.Time
 	// incoming are the layers of the images that are being downloaded.
@@ -203,6 +208,7 @@ func (s *Store) all(ctx context.Context) (map[string]*namedImage, error) {
 func (n *namedImage) add(img images.Image) {
 	n.names = append(n.names, img.Name)
 	n.targets[img.Target.Digest] = append(n.targets[img.Target.Digest], img.Name)
+	n.neverTagged = n.neverTagged || img.Labels[neverTaggedLabel] != ""
 	if img.UpdatedAt.After(n.updated) {
 		n.updated = img.UpdatedAt
 	}

@@ -43,7 +43,7 @@ func (s *Store) setName(ctx context.Context, name string, target ocispec.Descrip
 	return s.dropDangling(ctx, target)
 }
 
-// keepDangling keeps target under a hidden name if except is the last name it has.
+// keepDangling keeps target under a hidden name if except is the last name it has. except is "" for a new image.
 func (s *Store) keepDangling(ctx context.Context, target ocispec.Descriptor, except string) error {
 	store := s.cfg.Client.ImageService()
 	others, err := store.List(ctx, "target.digest=="+target.Digest.String())
@@ -55,7 +55,11 @@ func (s *Store) keepDangling(ctx context.Context, target ocispec.Descriptor, exc
 			return nil
 		}
 	}
-	_, err = store.Create(ctx, images.Image{Name: danglingName + "@" + target.Digest.String(), Target: target})
+	hidden := images.Image{Name: danglingName + "@" + target.Digest.String(), Target: target}
+	if except == "" {
+		hidden.Labels = map[string]string{neverTaggedLabel: "true"}
+	}
+	_, err = store.Create(ctx, hidden)
 	if err != nil && !errdefs.IsAlreadyExists(err) {
 		return fmt.Errorf("keep image without name: %w", err)
 	}
