@@ -178,7 +178,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-v11 full-compat full-https full-workloads full-storage full-recovery full-examples full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-v11 full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-theft full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -218,6 +218,9 @@ full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backu
 
 full-recovery: deps-full-recovery e2e-programs ## lost servers that one command brings back, and its benchmark (root)
 	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^TestLostServer)' ./e2e/storage
+
+full-ageing: deps-full-ageing e2e-programs ## 300 releases with built, loaded and pulled images on a disk of 2 GB (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestAgeing$$' ./e2e/images
 
 full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wordpress, as their READMEs describe them (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^Test(WebApp|WordPress)$$' ./e2e/storage

@@ -24,6 +24,7 @@ func TestFromV11(t *testing.T) {
 		newOldReleases(t, u),
 		newOldCredentials(t, u),
 		newOldKeys(t, u),
+		newOldReplacedImages(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 
