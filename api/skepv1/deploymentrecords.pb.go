@@ -224,7 +224,11 @@ type DeploymentSummary struct {
 	// The command that returns those to what worked; empty if no rollback would.
 	Advice string `protobuf:"bytes,32,opt,name=advice,proto3" json:"advice,omitempty"`
 	// True once a later deployment has succeeded, so that broken and advice no longer apply.
-	Repaired      bool `protobuf:"varint,33,opt,name=repaired,proto3" json:"repaired,omitempty"`
+	Repaired bool `protobuf:"varint,33,opt,name=repaired,proto3" json:"repaired,omitempty"`
+	// Set if something that worked has failed soon after it had succeeded. The state stays.
+	Regression *Regression `protobuf:"bytes,34,opt,name=regression,proto3" json:"regression,omitempty"`
+	// After a failure on the leader: its cause in one sentence, without the output of containers.
+	Cause         string `protobuf:"bytes,35,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,6 +494,101 @@ func (x *DeploymentSummary) GetRepaired() bool {
 	return false
 }
 
+func (x *DeploymentSummary) GetRegression() *Regression {
+	if x != nil {
+		return x.Regression
+	}
+	return nil
+}
+
+func (x *DeploymentSummary) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+// Regression is what began to fail soon after a successful deployment.
+type Regression struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The services that have crashed, or whose route fails.
+	Services []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	// True if a route fails. Any service of the deployment may be the cause.
+	OfRoute bool `protobuf:"varint,2,opt,name=of_route,json=ofRoute,proto3" json:"of_route,omitempty"`
+	// One sentence, without the output of containers.
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// When it first failed, and about when it last did.
+	FirstAt       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=first_at,json=firstAt,proto3" json:"first_at,omitempty"`
+	LastAt        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Regression) Reset() {
+	*x = Regression{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Regression) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Regression) ProtoMessage() {}
+
+func (x *Regression) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Regression.ProtoReflect.Descriptor instead.
+func (*Regression) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Regression) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *Regression) GetOfRoute() bool {
+	if x != nil {
+		return x.OfRoute
+	}
+	return false
+}
+
+func (x *Regression) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Regression) GetFirstAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstAt
+	}
+	return nil
+}
+
+func (x *Regression) GetLastAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastAt
+	}
+	return nil
+}
+
 // RollbackTarget is what a rollback returns to.
 type RollbackTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -503,7 +602,7 @@ type RollbackTarget struct {
 
 func (x *RollbackTarget) Reset() {
 	*x = RollbackTarget{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +614,7 @@ func (x *RollbackTarget) String() string {
 func (*RollbackTarget) ProtoMessage() {}
 
 func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +627,7 @@ func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTarget.ProtoReflect.Descriptor instead.
 func (*RollbackTarget) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RollbackTarget) GetService() string {
@@ -557,7 +656,7 @@ type KeptService struct {
 
 func (x *KeptService) Reset() {
 	*x = KeptService{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -569,7 +668,7 @@ func (x *KeptService) String() string {
 func (*KeptService) ProtoMessage() {}
 
 func (x *KeptService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -582,7 +681,7 @@ func (x *KeptService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptService.ProtoReflect.Descriptor instead.
 func (*KeptService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeptService) GetName() string {
@@ -613,7 +712,7 @@ type DeploymentLogFile struct {
 
 func (x *DeploymentLogFile) Reset() {
 	*x = DeploymentLogFile{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +724,7 @@ func (x *DeploymentLogFile) String() string {
 func (*DeploymentLogFile) ProtoMessage() {}
 
 func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +737,7 @@ func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLogFile.ProtoReflect.Descriptor instead.
 func (*DeploymentLogFile) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeploymentLogFile) GetAttempt() string {
@@ -695,7 +794,7 @@ type ReportDeploymentRequest struct {
 
 func (x *ReportDeploymentRequest) Reset() {
 	*x = ReportDeploymentRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +806,7 @@ func (x *ReportDeploymentRequest) String() string {
 func (*ReportDeploymentRequest) ProtoMessage() {}
 
 func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +819,7 @@ func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportDeploymentRequest) GetStack() string {
@@ -811,7 +910,7 @@ type ReportDeploymentResponse struct {
 
 func (x *ReportDeploymentResponse) Reset() {
 	*x = ReportDeploymentResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +922,7 @@ func (x *ReportDeploymentResponse) String() string {
 func (*ReportDeploymentResponse) ProtoMessage() {}
 
 func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +935,7 @@ func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReportDeploymentResponse) GetLogSize() uint64 {
@@ -863,7 +962,7 @@ type ListDeploymentsRequest struct {
 
 func (x *ListDeploymentsRequest) Reset() {
 	*x = ListDeploymentsRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +974,7 @@ func (x *ListDeploymentsRequest) String() string {
 func (*ListDeploymentsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +987,7 @@ func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListDeploymentsRequest) GetStack() string {
@@ -908,7 +1007,7 @@ type ListDeploymentsResponse struct {
 
 func (x *ListDeploymentsResponse) Reset() {
 	*x = ListDeploymentsResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1019,7 @@ func (x *ListDeploymentsResponse) String() string {
 func (*ListDeploymentsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1032,7 @@ func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListDeploymentsResponse) GetDeployments() []*DeploymentSummary {
@@ -956,7 +1055,7 @@ type GetDeploymentLogRequest struct {
 
 func (x *GetDeploymentLogRequest) Reset() {
 	*x = GetDeploymentLogRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1067,7 @@ func (x *GetDeploymentLogRequest) String() string {
 func (*GetDeploymentLogRequest) ProtoMessage() {}
 
 func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1080,7 @@ func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogRequest.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetDeploymentLogRequest) GetStack() string {
@@ -1027,7 +1126,7 @@ type GetDeploymentLogResponse struct {
 
 func (x *GetDeploymentLogResponse) Reset() {
 	*x = GetDeploymentLogResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1138,7 @@ func (x *GetDeploymentLogResponse) String() string {
 func (*GetDeploymentLogResponse) ProtoMessage() {}
 
 func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1151,7 @@ func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogResponse.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetDeploymentLogResponse) GetSummary() *DeploymentSummary {
@@ -1096,7 +1195,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\x8e\v\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xd9\v\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1133,7 +1232,11 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x0eundone_service\x18\x1e \x01(\tR\rundoneService\x12\x16\n" +
 	"\x06broken\x18\x1f \x03(\tR\x06broken\x12\x16\n" +
 	"\x06advice\x18  \x01(\tR\x06advice\x12\x1a\n" +
-	"\brepaired\x18! \x01(\bR\brepaired\"\xe6\x01\n" +
+	"\brepaired\x18! \x01(\bR\brepaired\x123\n" +
+	"\n" +
+	"regression\x18\" \x01(\v2\x13.skep.v1.RegressionR\n" +
+	"regression\x12\x14\n" +
+	"\x05cause\x18# \x01(\tR\x05cause\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +
@@ -1151,7 +1254,14 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\bCANCELED\x10\v\x12\f\n" +
 	"\bREPLACED\x10\f\x12\x0f\n" +
 	"\vINTERRUPTED\x10\r\x12\v\n" +
-	"\aAPPLIED\x10\x0e\"F\n" +
+	"\aAPPLIED\x10\x0e\"\xc3\x01\n" +
+	"\n" +
+	"Regression\x12\x1a\n" +
+	"\bservices\x18\x01 \x03(\tR\bservices\x12\x19\n" +
+	"\bof_route\x18\x02 \x01(\bR\aofRoute\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x125\n" +
+	"\bfirst_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\afirstAt\x123\n" +
+	"\alast_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\"F\n" +
 	"\x0eRollbackTarget\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"9\n" +
@@ -1209,43 +1319,47 @@ func file_skep_v1_deploymentrecords_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_deploymentrecords_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_skep_v1_deploymentrecords_proto_goTypes = []any{
 	(DeploymentSummary_State)(0),     // 0: skep.v1.DeploymentSummary.State
 	(*DeploymentHistory)(nil),        // 1: skep.v1.DeploymentHistory
 	(*DeploymentSummary)(nil),        // 2: skep.v1.DeploymentSummary
-	(*RollbackTarget)(nil),           // 3: skep.v1.RollbackTarget
-	(*KeptService)(nil),              // 4: skep.v1.KeptService
-	(*DeploymentLogFile)(nil),        // 5: skep.v1.DeploymentLogFile
-	(*ReportDeploymentRequest)(nil),  // 6: skep.v1.ReportDeploymentRequest
-	(*ReportDeploymentResponse)(nil), // 7: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsRequest)(nil),   // 8: skep.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),  // 9: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogRequest)(nil),  // 10: skep.v1.GetDeploymentLogRequest
-	(*GetDeploymentLogResponse)(nil), // 11: skep.v1.GetDeploymentLogResponse
-	(*GitCommit)(nil),                // 12: skep.v1.GitCommit
-	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
+	(*Regression)(nil),               // 3: skep.v1.Regression
+	(*RollbackTarget)(nil),           // 4: skep.v1.RollbackTarget
+	(*KeptService)(nil),              // 5: skep.v1.KeptService
+	(*DeploymentLogFile)(nil),        // 6: skep.v1.DeploymentLogFile
+	(*ReportDeploymentRequest)(nil),  // 7: skep.v1.ReportDeploymentRequest
+	(*ReportDeploymentResponse)(nil), // 8: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsRequest)(nil),   // 9: skep.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),  // 10: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogRequest)(nil),  // 11: skep.v1.GetDeploymentLogRequest
+	(*GetDeploymentLogResponse)(nil), // 12: skep.v1.GetDeploymentLogResponse
+	(*GitCommit)(nil),                // 13: skep.v1.GitCommit
+	(*timestamppb.Timestamp)(nil),    // 14: google.protobuf.Timestamp
 }
 var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
 	0,  // 1: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
-	12, // 2: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
-	13, // 3: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
+	13, // 2: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
+	14, // 3: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
 	0,  // 4: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
-	13, // 5: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
-	13, // 6: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
-	4,  // 7: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
-	3,  // 8: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
-	12, // 9: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
-	0,  // 10: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
-	2,  // 11: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	2,  // 12: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
-	2,  // 13: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 5: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
+	14, // 6: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
+	5,  // 7: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
+	4,  // 8: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
+	3,  // 9: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
+	14, // 10: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
+	14, // 11: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
+	13, // 12: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
+	0,  // 13: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
+	2,  // 14: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	2,  // 15: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
+	2,  // 16: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deploymentrecords_proto_init() }
@@ -1260,7 +1374,7 @@ func file_skep_v1_deploymentrecords_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deploymentrecords_proto_rawDesc), len(file_skep_v1_deploymentrecords_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

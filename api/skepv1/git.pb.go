@@ -89,7 +89,7 @@ func (x GitStatus_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GitStatus_State.Descriptor instead.
 func (GitStatus_State) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{3, 0}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{5, 0}
 }
 
 type ControlGitRequest_Action int32
@@ -143,7 +143,7 @@ func (x ControlGitRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Action.Descriptor instead.
 func (ControlGitRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18, 0}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type ControlGitRequest_Hold int32
@@ -192,7 +192,7 @@ func (x ControlGitRequest_Hold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Hold.Descriptor instead.
 func (ControlGitRequest_Hold) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18, 1}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20, 1}
 }
 
 // GitSource says what a stack is deployed from.
@@ -383,7 +383,9 @@ type GitRecord struct {
 	ApplySync   uint64     `protobuf:"varint,17,opt,name=apply_sync,json=applySync,proto3" json:"apply_sync,omitempty"`
 	ApplyCommit *GitCommit `protobuf:"bytes,18,opt,name=apply_commit,json=applyCommit,proto3" json:"apply_commit,omitempty"`
 	// The caller of the last request in sync; empty if that has changed the connection.
-	Requester     string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
+	Requester string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
+	// Unset until the job has reported at feature level 22.
+	Left          *LeftServices `protobuf:"bytes,20,opt,name=left,proto3" json:"left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +553,128 @@ func (x *GitRecord) GetRequester() string {
 	return ""
 }
 
+func (x *GitRecord) GetLeft() *LeftServices {
+	if x != nil {
+		return x.Left
+	}
+	return nil
+}
+
+// LeftServices are the services of a stack that were not in the files of its last deployed commit.
+type LeftServices struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Services      []*LeftService         `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeftServices) Reset() {
+	*x = LeftServices{}
+	mi := &file_skep_v1_git_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeftServices) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeftServices) ProtoMessage() {}
+
+func (x *LeftServices) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeftServices.ProtoReflect.Descriptor instead.
+func (*LeftServices) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LeftServices) GetServices() []*LeftService {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+type LeftService struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// True if a commit has removed it from the files. False if none had it, or if it left before feature level 22.
+	WasRemoved bool `protobuf:"varint,2,opt,name=was_removed,json=wasRemoved,proto3" json:"was_removed,omitempty"`
+	Dismissed  bool `protobuf:"varint,3,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
+	// The last revision of the stack before it left.
+	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeftService) Reset() {
+	*x = LeftService{}
+	mi := &file_skep_v1_git_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeftService) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeftService) ProtoMessage() {}
+
+func (x *LeftService) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeftService.ProtoReflect.Descriptor instead.
+func (*LeftService) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LeftService) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *LeftService) GetWasRemoved() bool {
+	if x != nil {
+		return x.WasRemoved
+	}
+	return false
+}
+
+func (x *LeftService) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
+}
+
+func (x *LeftService) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // GitCommit describes a commit.
 type GitCommit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -563,7 +687,7 @@ type GitCommit struct {
 
 func (x *GitCommit) Reset() {
 	*x = GitCommit{}
-	mi := &file_skep_v1_git_proto_msgTypes[2]
+	mi := &file_skep_v1_git_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +699,7 @@ func (x *GitCommit) String() string {
 func (*GitCommit) ProtoMessage() {}
 
 func (x *GitCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[2]
+	mi := &file_skep_v1_git_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +712,7 @@ func (x *GitCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitCommit.ProtoReflect.Descriptor instead.
 func (*GitCommit) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GitCommit) GetId() string {
@@ -659,7 +783,7 @@ type GitStatus struct {
 
 func (x *GitStatus) Reset() {
 	*x = GitStatus{}
-	mi := &file_skep_v1_git_proto_msgTypes[3]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +795,7 @@ func (x *GitStatus) String() string {
 func (*GitStatus) ProtoMessage() {}
 
 func (x *GitStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[3]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +808,7 @@ func (x *GitStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitStatus.ProtoReflect.Descriptor instead.
 func (*GitStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GitStatus) GetSynced() uint64 {
@@ -850,7 +974,7 @@ type GitApply struct {
 
 func (x *GitApply) Reset() {
 	*x = GitApply{}
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +986,7 @@ func (x *GitApply) String() string {
 func (*GitApply) ProtoMessage() {}
 
 func (x *GitApply) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +999,7 @@ func (x *GitApply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitApply.ProtoReflect.Descriptor instead.
 func (*GitApply) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GitApply) GetRequest() uint64 {
@@ -926,7 +1050,7 @@ type GitPlan struct {
 
 func (x *GitPlan) Reset() {
 	*x = GitPlan{}
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -938,7 +1062,7 @@ func (x *GitPlan) String() string {
 func (*GitPlan) ProtoMessage() {}
 
 func (x *GitPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -951,7 +1075,7 @@ func (x *GitPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitPlan.ProtoReflect.Descriptor instead.
 func (*GitPlan) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GitPlan) GetRequest() uint64 {
@@ -1018,7 +1142,7 @@ type GitOrder struct {
 
 func (x *GitOrder) Reset() {
 	*x = GitOrder{}
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1154,7 @@ func (x *GitOrder) String() string {
 func (*GitOrder) ProtoMessage() {}
 
 func (x *GitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1167,7 @@ func (x *GitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitOrder.ProtoReflect.Descriptor instead.
 func (*GitOrder) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GitOrder) GetRecord() *GitRecord {
@@ -1119,15 +1243,17 @@ type GitInfo struct {
 	PlanRequest uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
 	HasHook     bool   `protobuf:"varint,13,opt,name=has_hook,json=hasHook,proto3" json:"has_hook,omitempty"`
 	// As in GitRecord.
-	RollsBack     bool `protobuf:"varint,14,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
-	Protect       bool `protobuf:"varint,15,opt,name=protect,proto3" json:"protect,omitempty"`
+	RollsBack bool `protobuf:"varint,14,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
+	Protect   bool `protobuf:"varint,15,opt,name=protect,proto3" json:"protect,omitempty"`
+	// The names of the services that are not in the files, unless they were dismissed.
+	LeftServices  []string `protobuf:"bytes,16,rep,name=left_services,json=leftServices,proto3" json:"left_services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitInfo) Reset() {
 	*x = GitInfo{}
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1265,7 @@ func (x *GitInfo) String() string {
 func (*GitInfo) ProtoMessage() {}
 
 func (x *GitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1278,7 @@ func (x *GitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitInfo.ProtoReflect.Descriptor instead.
 func (*GitInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GitInfo) GetSource() *GitSource {
@@ -1260,6 +1386,13 @@ func (x *GitInfo) GetProtect() bool {
 	return false
 }
 
+func (x *GitInfo) GetLeftServices() []string {
+	if x != nil {
+		return x.LeftServices
+	}
+	return nil
+}
+
 type ListGitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for all stacks.
@@ -1270,7 +1403,7 @@ type ListGitRequest struct {
 
 func (x *ListGitRequest) Reset() {
 	*x = ListGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1415,7 @@ func (x *ListGitRequest) String() string {
 func (*ListGitRequest) ProtoMessage() {}
 
 func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1428,7 @@ func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitRequest.ProtoReflect.Descriptor instead.
 func (*ListGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListGitRequest) GetStack() string {
@@ -1314,7 +1447,7 @@ type ListGitResponse struct {
 
 func (x *ListGitResponse) Reset() {
 	*x = ListGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1459,7 @@ func (x *ListGitResponse) String() string {
 func (*ListGitResponse) ProtoMessage() {}
 
 func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1472,7 @@ func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitResponse.ProtoReflect.Descriptor instead.
 func (*ListGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListGitResponse) GetStacks() []*GitInfo {
@@ -1365,7 +1498,7 @@ type PutGitRequest struct {
 
 func (x *PutGitRequest) Reset() {
 	*x = PutGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1510,7 @@ func (x *PutGitRequest) String() string {
 func (*PutGitRequest) ProtoMessage() {}
 
 func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1523,7 @@ func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGitRequest.ProtoReflect.Descriptor instead.
 func (*PutGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PutGitRequest) GetSource() *GitSource {
@@ -1439,7 +1572,7 @@ type RotateGitRequest struct {
 
 func (x *RotateGitRequest) Reset() {
 	*x = RotateGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1584,7 @@ func (x *RotateGitRequest) String() string {
 func (*RotateGitRequest) ProtoMessage() {}
 
 func (x *RotateGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1597,7 @@ func (x *RotateGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGitRequest.ProtoReflect.Descriptor instead.
 func (*RotateGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RotateGitRequest) GetStack() string {
@@ -1492,7 +1625,7 @@ type SetGitHookRequest struct {
 
 func (x *SetGitHookRequest) Reset() {
 	*x = SetGitHookRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1637,7 @@ func (x *SetGitHookRequest) String() string {
 func (*SetGitHookRequest) ProtoMessage() {}
 
 func (x *SetGitHookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1650,7 @@ func (x *SetGitHookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGitHookRequest.ProtoReflect.Descriptor instead.
 func (*SetGitHookRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetGitHookRequest) GetStack() string {
@@ -1545,7 +1678,7 @@ type SetGitHookResponse struct {
 
 func (x *SetGitHookResponse) Reset() {
 	*x = SetGitHookResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1690,7 @@ func (x *SetGitHookResponse) String() string {
 func (*SetGitHookResponse) ProtoMessage() {}
 
 func (x *SetGitHookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1703,7 @@ func (x *SetGitHookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGitHookResponse.ProtoReflect.Descriptor instead.
 func (*SetGitHookResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetGitHookResponse) GetUrl() string {
@@ -1598,7 +1731,7 @@ type WakeGitRequest struct {
 
 func (x *WakeGitRequest) Reset() {
 	*x = WakeGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1743,7 @@ func (x *WakeGitRequest) String() string {
 func (*WakeGitRequest) ProtoMessage() {}
 
 func (x *WakeGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1756,7 @@ func (x *WakeGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeGitRequest.ProtoReflect.Descriptor instead.
 func (*WakeGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WakeGitRequest) GetStack() string {
@@ -1648,7 +1781,7 @@ type WakeGitResponse struct {
 
 func (x *WakeGitResponse) Reset() {
 	*x = WakeGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1793,7 @@ func (x *WakeGitResponse) String() string {
 func (*WakeGitResponse) ProtoMessage() {}
 
 func (x *WakeGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1806,7 @@ func (x *WakeGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeGitResponse.ProtoReflect.Descriptor instead.
 func (*WakeGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
 }
 
 type RemoveGitRequest struct {
@@ -1685,7 +1818,7 @@ type RemoveGitRequest struct {
 
 func (x *RemoveGitRequest) Reset() {
 	*x = RemoveGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1830,7 @@ func (x *RemoveGitRequest) String() string {
 func (*RemoveGitRequest) ProtoMessage() {}
 
 func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1843,7 @@ func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveGitRequest) GetStack() string {
@@ -1728,7 +1861,7 @@ type RemoveGitResponse struct {
 
 func (x *RemoveGitResponse) Reset() {
 	*x = RemoveGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1873,7 @@ func (x *RemoveGitResponse) String() string {
 func (*RemoveGitResponse) ProtoMessage() {}
 
 func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1886,7 @@ func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
 }
 
 type ControlGitRequest struct {
@@ -1772,14 +1905,16 @@ type ControlGitRequest struct {
 	RollsBack *bool `protobuf:"varint,7,opt,name=rolls_back,json=rollsBack,proto3,oneof" json:"rolls_back,omitempty"`
 	Protect   *bool `protobuf:"varint,8,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
 	// With accept, the ID of the commit whose warning the user has seen. The request fails if another one is held.
-	HeldCommit    string `protobuf:"bytes,9,opt,name=held_commit,json=heldCommit,proto3" json:"held_commit,omitempty"`
+	HeldCommit string `protobuf:"bytes,9,opt,name=held_commit,json=heldCommit,proto3" json:"held_commit,omitempty"`
+	// Accept the services that are not in the files, in place of the action. Requires feature level 22.
+	DismissLeft   bool `protobuf:"varint,10,opt,name=dismiss_left,json=dismissLeft,proto3" json:"dismiss_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ControlGitRequest) Reset() {
 	*x = ControlGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1791,7 +1926,7 @@ func (x *ControlGitRequest) String() string {
 func (*ControlGitRequest) ProtoMessage() {}
 
 func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1804,7 +1939,7 @@ func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlGitRequest.ProtoReflect.Descriptor instead.
 func (*ControlGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ControlGitRequest) GetStack() string {
@@ -1870,6 +2005,13 @@ func (x *ControlGitRequest) GetHeldCommit() string {
 	return ""
 }
 
+func (x *ControlGitRequest) GetDismissLeft() bool {
+	if x != nil {
+		return x.DismissLeft
+	}
+	return false
+}
+
 type ReportGitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1880,7 +2022,7 @@ type ReportGitRequest struct {
 
 func (x *ReportGitRequest) Reset() {
 	*x = ReportGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +2034,7 @@ func (x *ReportGitRequest) String() string {
 func (*ReportGitRequest) ProtoMessage() {}
 
 func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2047,7 @@ func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitRequest.ProtoReflect.Descriptor instead.
 func (*ReportGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReportGitRequest) GetStack() string {
@@ -1930,7 +2072,7 @@ type ReportGitResponse struct {
 
 func (x *ReportGitResponse) Reset() {
 	*x = ReportGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2084,7 @@ func (x *ReportGitResponse) String() string {
 func (*ReportGitResponse) ProtoMessage() {}
 
 func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2097,7 @@ func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitResponse.ProtoReflect.Descriptor instead.
 func (*ReportGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
 }
 
 // StackVariables is the payload of a resource of kind skep.variables, named skep.variables/STACK.
@@ -1974,7 +2116,7 @@ type StackVariables struct {
 
 func (x *StackVariables) Reset() {
 	*x = StackVariables{}
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2128,7 @@ func (x *StackVariables) String() string {
 func (*StackVariables) ProtoMessage() {}
 
 func (x *StackVariables) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2141,7 @@ func (x *StackVariables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackVariables.ProtoReflect.Descriptor instead.
 func (*StackVariables) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StackVariables) GetStack() string {
@@ -2040,7 +2182,7 @@ type PreviousValue struct {
 
 func (x *PreviousValue) Reset() {
 	*x = PreviousValue{}
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2194,7 @@ func (x *PreviousValue) String() string {
 func (*PreviousValue) ProtoMessage() {}
 
 func (x *PreviousValue) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2207,7 @@ func (x *PreviousValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValue.ProtoReflect.Descriptor instead.
 func (*PreviousValue) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PreviousValue) GetValue() string {
@@ -2096,7 +2238,7 @@ type VariableAuthor struct {
 
 func (x *VariableAuthor) Reset() {
 	*x = VariableAuthor{}
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2250,7 @@ func (x *VariableAuthor) String() string {
 func (*VariableAuthor) ProtoMessage() {}
 
 func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2263,7 @@ func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
 func (*VariableAuthor) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VariableAuthor) GetUser() string {
@@ -2157,7 +2299,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2311,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2324,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -2214,7 +2356,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2368,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2381,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -2285,7 +2427,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2439,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2452,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -2354,7 +2496,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2508,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2521,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -2422,7 +2564,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[28]
+	mi := &file_skep_v1_git_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2576,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[28]
+	mi := &file_skep_v1_git_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2589,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{28}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -2483,7 +2625,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
 	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
-	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xe1\x04\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\x8c\x05\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -2511,7 +2653,16 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\n" +
 	"apply_sync\x18\x11 \x01(\x04R\tapplySync\x125\n" +
 	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\x12\x1c\n" +
-	"\trequester\x18\x13 \x01(\tR\trequester\"M\n" +
+	"\trequester\x18\x13 \x01(\tR\trequester\x12)\n" +
+	"\x04left\x18\x14 \x01(\v2\x15.skep.v1.LeftServicesR\x04left\"@\n" +
+	"\fLeftServices\x120\n" +
+	"\bservices\x18\x01 \x03(\v2\x14.skep.v1.LeftServiceR\bservices\"x\n" +
+	"\vLeftService\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vwas_removed\x18\x02 \x01(\bR\n" +
+	"wasRemoved\x12\x1c\n" +
+	"\tdismissed\x18\x03 \x01(\bR\tdismissed\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"M\n" +
 	"\tGitCommit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -2575,7 +2726,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x1f\n" +
 	"\vrunning_job\x18\x06 \x01(\tR\n" +
 	"runningJob\x12!\n" +
-	"\fskipped_jobs\x18\a \x03(\tR\vskippedJobs\"\xb7\x03\n" +
+	"\fskipped_jobs\x18\a \x03(\tR\vskippedJobs\"\xdc\x03\n" +
 	"\aGitInfo\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x1d\n" +
 	"\n" +
@@ -2594,7 +2745,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\bhas_hook\x18\r \x01(\bR\ahasHook\x12\x1d\n" +
 	"\n" +
 	"rolls_back\x18\x0e \x01(\bR\trollsBack\x12\x18\n" +
-	"\aprotect\x18\x0f \x01(\bR\aprotect\"&\n" +
+	"\aprotect\x18\x0f \x01(\bR\aprotect\x12#\n" +
+	"\rleft_services\x18\x10 \x03(\tR\fleftServices\"&\n" +
 	"\x0eListGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\";\n" +
 	"\x0fListGitResponse\x12(\n" +
@@ -2624,7 +2776,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x0fWakeGitResponse\"(\n" +
 	"\x10RemoveGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x13\n" +
-	"\x11RemoveGitResponse\"\xda\x03\n" +
+	"\x11RemoveGitResponse\"\xfd\x03\n" +
 	"\x11ControlGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.skep.v1.ControlGitRequest.ActionR\x06action\x12\x16\n" +
@@ -2636,7 +2788,9 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"rolls_back\x18\a \x01(\bH\x00R\trollsBack\x88\x01\x01\x12\x1d\n" +
 	"\aprotect\x18\b \x01(\bH\x01R\aprotect\x88\x01\x01\x12\x1f\n" +
 	"\vheld_commit\x18\t \x01(\tR\n" +
-	"heldCommit\"4\n" +
+	"heldCommit\x12!\n" +
+	"\fdismiss_left\x18\n" +
+	" \x01(\bR\vdismissLeft\"4\n" +
 	"\x06Action\x12\b\n" +
 	"\x04SYNC\x10\x00\x12\t\n" +
 	"\x05FORCE\x10\x01\x12\t\n" +
@@ -2737,109 +2891,113 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
 	(ControlGitRequest_Hold)(0),   // 2: skep.v1.ControlGitRequest.Hold
 	(*GitSource)(nil),             // 3: skep.v1.GitSource
 	(*GitRecord)(nil),             // 4: skep.v1.GitRecord
-	(*GitCommit)(nil),             // 5: skep.v1.GitCommit
-	(*GitStatus)(nil),             // 6: skep.v1.GitStatus
-	(*GitApply)(nil),              // 7: skep.v1.GitApply
-	(*GitPlan)(nil),               // 8: skep.v1.GitPlan
-	(*GitOrder)(nil),              // 9: skep.v1.GitOrder
-	(*GitInfo)(nil),               // 10: skep.v1.GitInfo
-	(*ListGitRequest)(nil),        // 11: skep.v1.ListGitRequest
-	(*ListGitResponse)(nil),       // 12: skep.v1.ListGitResponse
-	(*PutGitRequest)(nil),         // 13: skep.v1.PutGitRequest
-	(*RotateGitRequest)(nil),      // 14: skep.v1.RotateGitRequest
-	(*SetGitHookRequest)(nil),     // 15: skep.v1.SetGitHookRequest
-	(*SetGitHookResponse)(nil),    // 16: skep.v1.SetGitHookResponse
-	(*WakeGitRequest)(nil),        // 17: skep.v1.WakeGitRequest
-	(*WakeGitResponse)(nil),       // 18: skep.v1.WakeGitResponse
-	(*RemoveGitRequest)(nil),      // 19: skep.v1.RemoveGitRequest
-	(*RemoveGitResponse)(nil),     // 20: skep.v1.RemoveGitResponse
-	(*ControlGitRequest)(nil),     // 21: skep.v1.ControlGitRequest
-	(*ReportGitRequest)(nil),      // 22: skep.v1.ReportGitRequest
-	(*ReportGitResponse)(nil),     // 23: skep.v1.ReportGitResponse
-	(*StackVariables)(nil),        // 24: skep.v1.StackVariables
-	(*PreviousValue)(nil),         // 25: skep.v1.PreviousValue
-	(*VariableAuthor)(nil),        // 26: skep.v1.VariableAuthor
-	(*ListVariablesRequest)(nil),  // 27: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 28: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 29: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 30: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 31: skep.v1.SetVariablesResponse
-	nil,                           // 32: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 33: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 34: skep.v1.StackVariables.PreviousEntry
-	nil,                           // 35: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
-	(*Warning)(nil),               // 38: skep.v1.Warning
-	(*StackGrant)(nil),            // 39: skep.v1.StackGrant
+	(*LeftServices)(nil),          // 5: skep.v1.LeftServices
+	(*LeftService)(nil),           // 6: skep.v1.LeftService
+	(*GitCommit)(nil),             // 7: skep.v1.GitCommit
+	(*GitStatus)(nil),             // 8: skep.v1.GitStatus
+	(*GitApply)(nil),              // 9: skep.v1.GitApply
+	(*GitPlan)(nil),               // 10: skep.v1.GitPlan
+	(*GitOrder)(nil),              // 11: skep.v1.GitOrder
+	(*GitInfo)(nil),               // 12: skep.v1.GitInfo
+	(*ListGitRequest)(nil),        // 13: skep.v1.ListGitRequest
+	(*ListGitResponse)(nil),       // 14: skep.v1.ListGitResponse
+	(*PutGitRequest)(nil),         // 15: skep.v1.PutGitRequest
+	(*RotateGitRequest)(nil),      // 16: skep.v1.RotateGitRequest
+	(*SetGitHookRequest)(nil),     // 17: skep.v1.SetGitHookRequest
+	(*SetGitHookResponse)(nil),    // 18: skep.v1.SetGitHookResponse
+	(*WakeGitRequest)(nil),        // 19: skep.v1.WakeGitRequest
+	(*WakeGitResponse)(nil),       // 20: skep.v1.WakeGitResponse
+	(*RemoveGitRequest)(nil),      // 21: skep.v1.RemoveGitRequest
+	(*RemoveGitResponse)(nil),     // 22: skep.v1.RemoveGitResponse
+	(*ControlGitRequest)(nil),     // 23: skep.v1.ControlGitRequest
+	(*ReportGitRequest)(nil),      // 24: skep.v1.ReportGitRequest
+	(*ReportGitResponse)(nil),     // 25: skep.v1.ReportGitResponse
+	(*StackVariables)(nil),        // 26: skep.v1.StackVariables
+	(*PreviousValue)(nil),         // 27: skep.v1.PreviousValue
+	(*VariableAuthor)(nil),        // 28: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 29: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 30: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 31: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 32: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 33: skep.v1.SetVariablesResponse
+	nil,                           // 34: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 35: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 36: skep.v1.StackVariables.PreviousEntry
+	nil,                           // 37: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 38: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
+	(*Warning)(nil),               // 40: skep.v1.Warning
+	(*StackGrant)(nil),            // 41: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	36, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	36, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	38, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	38, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
-	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
-	5,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
-	5,  // 5: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
-	5,  // 6: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
-	5,  // 7: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
-	0,  // 8: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	37, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	38, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
-	5,  // 11: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
-	8,  // 12: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
-	7,  // 13: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
-	5,  // 14: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	38, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	39, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
-	4,  // 17: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
-	3,  // 18: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
-	6,  // 19: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
-	10, // 20: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
-	3,  // 21: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
-	1,  // 22: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
-	2,  // 23: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
-	6,  // 24: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	32, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	33, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	34, // 27: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
-	26, // 28: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
-	24, // 29: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	29, // 30: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	35, // 31: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	26, // 32: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	25, // 33: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
-	11, // 34: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	13, // 35: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	14, // 36: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
-	19, // 37: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	21, // 38: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	15, // 39: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	17, // 40: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	22, // 41: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	27, // 42: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	30, // 43: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	12, // 44: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	10, // 45: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	10, // 46: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
-	20, // 47: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	10, // 48: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	16, // 49: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	18, // 50: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	23, // 51: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	28, // 52: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	31, // 53: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	44, // [44:54] is the sub-list for method output_type
-	34, // [34:44] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	8,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
+	7,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
+	5,  // 5: skep.v1.GitRecord.left:type_name -> skep.v1.LeftServices
+	6,  // 6: skep.v1.LeftServices.services:type_name -> skep.v1.LeftService
+	7,  // 7: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
+	7,  // 8: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
+	7,  // 9: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
+	0,  // 10: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
+	39, // 11: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	40, // 12: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	7,  // 13: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
+	10, // 14: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
+	9,  // 15: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
+	7,  // 16: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
+	40, // 17: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	41, // 18: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	4,  // 19: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
+	3,  // 20: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
+	8,  // 21: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
+	12, // 22: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
+	3,  // 23: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
+	1,  // 24: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
+	2,  // 25: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
+	8,  // 26: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
+	34, // 27: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	35, // 28: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	36, // 29: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
+	28, // 30: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
+	26, // 31: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	31, // 32: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	37, // 33: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	28, // 34: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	27, // 35: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	13, // 36: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	15, // 37: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	16, // 38: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
+	21, // 39: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	23, // 40: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	17, // 41: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	19, // 42: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	24, // 43: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	29, // 44: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	32, // 45: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	14, // 46: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	12, // 47: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	12, // 48: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
+	22, // 49: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	12, // 50: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	18, // 51: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	20, // 52: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	25, // 53: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	30, // 54: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	33, // 55: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	46, // [46:56] is the sub-list for method output_type
+	36, // [36:46] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -2850,15 +3008,15 @@ func file_skep_v1_git_proto_init() {
 	file_skep_v1_access_proto_init()
 	file_skep_v1_consent_proto_init()
 	file_skep_v1_plan_proto_init()
-	file_skep_v1_git_proto_msgTypes[10].OneofWrappers = []any{}
-	file_skep_v1_git_proto_msgTypes[18].OneofWrappers = []any{}
+	file_skep_v1_git_proto_msgTypes[12].OneofWrappers = []any{}
+	file_skep_v1_git_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

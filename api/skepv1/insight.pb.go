@@ -1635,8 +1635,11 @@ type Problem struct {
 	Summary string `protobuf:"bytes,12,opt,name=summary,proto3" json:"summary,omitempty"`
 	// What the problem is about, such as "service shop_web", and what is wrong with it in a few words. Neither quotes the
 	// output of a container. Empty from managers before 1.2.0.
-	Subject       string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
-	Headline      string `protobuf:"bytes,14,opt,name=headline,proto3" json:"headline,omitempty"`
+	Subject  string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
+	Headline string `protobuf:"bytes,14,opt,name=headline,proto3" json:"headline,omitempty"`
+	// The stack, for a problem of its deployments, and the ID of the DeploymentSummary that is the likely cause, if any.
+	Stack         string `protobuf:"bytes,20,opt,name=stack,proto3" json:"stack,omitempty"`
+	DeploymentId  string `protobuf:"bytes,21,opt,name=deployment_id,json=deploymentId,proto3" json:"deployment_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1765,6 +1768,20 @@ func (x *Problem) GetSubject() string {
 func (x *Problem) GetHeadline() string {
 	if x != nil {
 		return x.Headline
+	}
+	return ""
+}
+
+func (x *Problem) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *Problem) GetDeploymentId() string {
+	if x != nil {
+		return x.DeploymentId
 	}
 	return ""
 }
@@ -2573,7 +2590,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06Quorum\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
-	"\x06needed\x18\x03 \x01(\rR\x06needed\"\xcf\x03\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\"\x8a\x04\n" +
 	"\aProblem\x12-\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x11.skep.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -2589,7 +2606,9 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\bremedies\x18\v \x03(\v2\x0f.skep.v1.RemedyR\bremedies\x12\x18\n" +
 	"\asummary\x18\f \x01(\tR\asummary\x12\x18\n" +
 	"\asubject\x18\r \x01(\tR\asubject\x12\x1a\n" +
-	"\bheadline\x18\x0e \x01(\tR\bheadline\"\x87\x02\n" +
+	"\bheadline\x18\x0e \x01(\tR\bheadline\x12\x14\n" +
+	"\x05stack\x18\x14 \x01(\tR\x05stack\x12#\n" +
+	"\rdeployment_id\x18\x15 \x01(\tR\fdeploymentId\"\x87\x02\n" +
 	"\rProblemChange\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +

@@ -8,8 +8,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -36,16 +39,26 @@ func checkServiceRoutes(ctx context.Context, s *store.Snapshot, old, service *ap
 	}
 	var had []string
 	if routes.Labeled(old) {
-		for _, f := range faultsOf(s, routes.Preview(s, old), now) {
+		for _, f := range faultsOf(s, routes.Preview(s, old, nil), now) {
 			had = append(had, f.Err.Error())
 		}
 	}
-	for _, f := range faultsOf(s, routes.Preview(s, service), now) {
+	for _, f := range faultsOf(s, routes.Preview(s, service, yieldsTo(s, service)), now) {
 		if !slices.Contains(had, f.Err.Error()) {
 			return model.Errorf(model.KindOf(f.Err), "service %s: %v", name, f.Err)
 		}
 	}
 	return nil
+}
+
+// yieldsTo returns which services will give their routes to one that a running deployment has, or nil if none will.
+func yieldsTo(s *store.Snapshot, service *api.Service) func(*api.Service) bool {
+	d := deployments.Records().Get(s, stackname.FromLabel(service.GetSpec().GetAnnotations()))
+	isDeployed := d != nil && d.GetEnded() == nil && !deployments.Omits(d, service)
+	if !isDeployed || !gitsource.TakesRoutes(s, d.GetStack(), d.GetPerson().GetWho(), d.GetOptions().GetPrune()) {
+		return nil
+	}
+	return func(other *api.Service) bool { return deployments.Omits(d, other) }
 }
 
 // checkRouteSecrets refuses to remove a secret that a route uses, or to give it a value that the router cannot use.

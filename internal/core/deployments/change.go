@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -85,6 +86,13 @@ func serviceOf(d *skepv1.Deployment, name string) *skepv1.DeploymentService {
 		return d.GetServices()[i]
 	}
 	return new(skepv1.DeploymentService)
+}
+
+// Omits reports whether a service of a deployment's stack is not in its files. One-off commands never are.
+func Omits(d *skepv1.Deployment, service *api.Service) bool {
+	a := service.GetSpec().GetAnnotations()
+	isInFiles := serviceOf(d, a.GetName()).GetName() != "" || slices.Contains(d.GetOptions().GetKeep(), a.GetName())
+	return !isInFiles && stackname.FromLabel(a) == d.GetStack() && workload.OneOffOf(a) == ""
 }
 
 // Write says who made the changes of a transaction.

@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // This file has the words for summaries, which commands, pages and notifications share.
@@ -51,6 +54,8 @@ func StateText(d *skepv1.DeploymentSummary) string {
 		return StateName(d.GetState()) + ", partly undone"
 	case d.GetUndoneBy() != "":
 		return StateName(d.GetState()) + ", undone"
+	case d.GetRegression() != nil:
+		return StateName(d.GetState()) + ", unstable"
 	case d.GetState() == Deployed && d.GetHasCanaries():
 		return "canaries ready"
 	}
@@ -119,16 +124,34 @@ func RollbackText(d *skepv1.DeploymentSummary) string {
 	return strings.Join(parts, "; ")
 }
 
+// Credit names a deployment and its author, as in "1a2b3c4 Add a title, by Alice".
+func Credit(d *skepv1.DeploymentSummary) string {
+	text, author := cmp.Or(Title(d), "deployment")+", by ", d.GetCommit().GetAuthor()
+	switch {
+	case author == "" || d.GetAppliesVariables():
+		return text + By(d)
+	case strings.HasPrefix(d.GetRequester(), "user "):
+		return text + author + ", requested by " + By(d)
+	}
+	return text + author
+}
+
+// AuthorOf returns who has made a revision of a service. If a git job has done so on request, that is the requesting user.
+func AuthorOf(s *store.Snapshot, r history.Revision) string {
+	for _, d := range Summaries(s, stackname.FromLabel(r.Spec.GetAnnotations())) {
+		if d.GetRevision() != 0 && d.GetStarted().AsTime().Before(r.At.AsTime()) {
+			if d.GetRequester() != "" && history.SameUser(d.GetWho(), r.Who) {
+				return d.GetRequester()
+			}
+			break
+		}
+	}
+	return r.Who
+}
+
 // Headline describes a deployment in one line, without its error.
 func Headline(d *skepv1.DeploymentSummary, now time.Time) string {
-	what, author := "deployment", By(d)
-	if Title(d) != "" {
-		what = Title(d)
-	}
-	if d.GetCommit().GetAuthor() != "" && !d.GetAppliesVariables() {
-		author = d.GetCommit().GetAuthor()
-	}
-	text := fmt.Sprintf("stack %s: %s, by %s: %s after %s", d.GetStack(), what, author, StateText(d), Took(d, now))
+	text := fmt.Sprintf("stack %s: %s: %s after %s", d.GetStack(), Credit(d), StateText(d), Took(d, now))
 	if n := d.GetWarningCount(); n == 1 {
 		text += ", with 1 warning"
 	} else if n > 1 {

@@ -195,6 +195,7 @@ func Levels() []LevelSpec {
 			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release", "skep.v1.Rollout.abandoned",
 			"skep.v1.StackVariables.previous", "skep.v1.SetVariablesRequest.restore",
 			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
+			"skep.v1.GitRecord.left", "skep.v1.ControlGitRequest.dismiss_left",
 		}},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // RequestApply asks the job of a record to deploy the commit that runs with the current variables. It fails unless the
@@ -37,6 +38,13 @@ func RequestApply(s *store.Snapshot, r *skepv1.GitRecord) error {
 func ApplyRequested(r *skepv1.GitRecord) bool {
 	a := r.GetStatus().GetApply()
 	return r.GetApplySync() > a.GetRequest() || a != nil && !a.GetEnded()
+}
+
+// AppliesVariables reports whether a user has asked to deploy a commit again, and only the variables are new.
+func AppliesVariables(s *store.Snapshot, r *skepv1.GitRecord, c *skepv1.GitCommit) bool {
+	status := r.GetStatus()
+	hasNewVariables := variables.Version(s, r.GetSource().GetStack()) != status.GetVariables()
+	return ApplyRequested(r) || Requested(r) && c.GetId() == status.GetDeployed().GetId() && hasNewVariables
 }
 
 // ExpireApply withdraws the commit of a request to apply the variables once another deployment has begun, which it

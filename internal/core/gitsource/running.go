@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -38,7 +37,7 @@ func runningOf(s *store.Snapshot, r *skepv1.GitRecord) running {
 	summaries, last := deployments.Summaries(s, stack), status.GetDeployed()
 	unfinished := []*skepv1.GitCommit{status.GetAttempted(), status.GetReplaced()}
 	for _, d := range summaries {
-		if d.GetState() == deployments.Deployed && model.CallerName(d.GetWho()) == JobName(stack) {
+		if d.GetState() == deployments.Deployed && IsOfJob(d.GetWho(), stack) {
 			last = cmp.Or(d.GetCommit(), last) // a job on an old node names none
 			break
 		}
@@ -168,7 +167,7 @@ func CurrentMessage(s *store.Snapshot, stack string) string {
 func isChangedByHand(s *store.Snapshot, stack string) bool {
 	for service := range s.ServicesOfStack(stack) {
 		for _, r := range history.WithVerdicts(s, service) {
-			isOfJob := model.CallerName(r.Who) == JobName(stack)
+			isOfJob := IsOfJob(r.Who, stack)
 			if isOfJob && !r.Incomplete {
 				break
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
@@ -125,6 +126,9 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 		Status: CurrentStatus(s, r), Job: JobName(r.GetSource().GetStack()), JobError: JobError(s, r), Running: now.text,
 		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(), HasHook: r.GetHookDigest() != "",
 		RollsBack: r.GetRollsBack(), Protect: r.GetProtect(),
+	}
+	for _, l := range Left(s, r) {
+		info.LeftServices = append(info.LeftServices, model.NameOf(s.Service(l.GetId())))
 	}
 	info.Summary = summary(info, deployedText(s, r, now))
 	return info

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -98,7 +99,7 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	r := list[suspect]
 	advice := rollback.Advise(e.State, rollback.Request{Service: v.record, Revision: r.Number})
 	change := &skepv1.ProblemChange{
-		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, Message: r.Message,
+		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: deployments.AuthorOf(e.State, r), Message: r.Message,
 		RollbackTo: advice.Revision, RollbackSecrets: advice.Secrets,
 	}
 	for _, c := range changes(suspect+1, suspect) {

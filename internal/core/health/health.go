@@ -80,7 +80,7 @@ func sources() []source {
 		transferProblems,
 		reportOnly(backupProblems, wrongPathProblems),
 		reportOnly(standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
-		staleDirectoryProblems, dockerWriterProblems,
+		staleDirectoryProblems, dockerWriterProblems, regressionProblems, leftServiceProblems,
 	}
 }
 
@@ -106,7 +106,7 @@ func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		setupNotes, leftoverNotes,
-		addressNotes, endedBackupNotes, gitNotes, gitJobNotes,
+		addressNotes, endedBackupNotes, gitNotes, gitJobNotes, leftServiceNotes,
 		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes, defaultsNotes,
 		standbyManagerNotes, exposureNotes, workerBackupNotes,
 	}
@@ -131,6 +131,7 @@ type evaluation struct {
 	runningBackups []*skepv1.BackupStatus
 
 	unreadyNodes []*api.Node // see unready
+	stackNames   []string    // see stacks
 
 	nodeDown map[string]*skepv1.Problem // the problem of each node that is down, by node ID
 	needs    map[*skepv1.Problem]string // the ID of the node whose loss would explain a problem

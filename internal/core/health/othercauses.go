@@ -32,12 +32,14 @@ func (e *evaluation) nodeExplains(t *api.Task) bool {
 
 // siblingExplains reports whether a service may have a problem because another one in its stack is down, or just was.
 func (e *evaluation) siblingExplains(v *service, p *skepv1.Problem) bool {
+	hasRun := slices.ContainsFunc(e.affected(v, p.GetCode()), model.Started)
+	return hasRun && e.siblingWasDown(v, timeOf(p.GetSince()))
+}
+
+// siblingWasDown reports whether another service in the stack of one was down around a time.
+func (e *evaluation) siblingWasDown(v *service, since time.Time) bool {
 	stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
-	if stack == "" || !slices.ContainsFunc(e.affected(v, p.GetCode()), model.Started) { // its program has not even run
-		return false
-	}
-	since := timeOf(p.GetSince())
-	return slices.ContainsFunc(e.services, func(other *service) bool {
+	return stack != "" && slices.ContainsFunc(e.services, func(other *service) bool {
 		sibling := other != v && stackname.FromLabel(other.record.GetSpec().GetAnnotations()) == stack
 		return sibling && !model.IsJob(other.record.GetSpec()) && (e.downBefore(other, since) || e.wasJustDown(other, since))
 	})

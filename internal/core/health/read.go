@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -72,6 +73,20 @@ func (e *evaluation) factsOf(record *api.Service, checker *labels.Checker, table
 		f.openInputs = policy.OpenInputs(e.State, spec)
 	}
 	return f
+}
+
+// stacks returns the names of the stacks of the services, sorted.
+func (e *evaluation) stacks() []string {
+	if e.stackNames == nil {
+		for _, v := range e.services {
+			if stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations()); stack != "" {
+				e.stackNames = append(e.stackNames, stack)
+			}
+		}
+		slices.Sort(e.stackNames)
+		e.stackNames = slices.Compact(e.stackNames)
+	}
+	return e.stackNames
 }
 
 // withLabel returns the services that have one of Skep's labels, by name.

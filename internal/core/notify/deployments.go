@@ -30,10 +30,6 @@ const verdictMemory = 30 * time.Minute
 // Deployments returns a finding for each recent verdict that is news. The snapshot is as for Findings. A finding has no
 // error, which may quote the output of a build or a task.
 func Deployments(s *store.Snapshot, now time.Time) (list []Finding) {
-	origin := ""
-	if settings := routes.Settings().Get(s); !settings.GetUi().GetHooksOnly() {
-		origin = routes.UIOrigin(settings)
-	}
 	for _, d := range slices.Backward(deployments.AllSummaries(s)) {
 		if d.GetVerdictAt() == nil || now.Sub(d.GetVerdictAt().AsTime()) > verdictMemory {
 			continue
@@ -47,11 +43,8 @@ func Deployments(s *store.Snapshot, now time.Time) (list []Finding) {
 			code = rollbackCode
 		}
 		f := Finding{
-			Code: code, Event: true, Urgent: true, Text: truncate(deployments.Headline(d, now), maxText),
+			Code: code, Event: true, Urgent: true, Text: verdictText(d, now), URL: pageOf(s, d.GetStack(), d.GetId()),
 			Subjects: map[string]string{fmt.Sprintf("%s/%s/%s", code, d.GetStack(), d.GetId()): "stack " + d.GetStack()},
-		}
-		if origin != "" {
-			f.URL = origin + "/skep/v1/ui/deployment?" + url.Values{"name": {d.GetStack()}, "id": {d.GetId()}}.Encode()
 		}
 		if d.GetState() != deployments.Deployed || d.GetWarningCount() > 0 {
 			f.Command = "skep deployments " + d.GetStack() + " " + deployments.ShortID(d)
@@ -59,6 +52,35 @@ func Deployments(s *store.Snapshot, now time.Time) (list []Finding) {
 		list = append(list, f)
 	}
 	return list
+}
+
+// verdictText describes a verdict, with the cause of a failure.
+func verdictText(d *skepv1.DeploymentSummary, now time.Time) string {
+	cause := deployments.Cause(d)
+	if cause != "" {
+		cause = ". Cause: " + cause
+	}
+	return truncate(deployments.Headline(d, now), maxText-len(cause)) + cause
+}
+
+// pageOf returns the URL of a deployment in the web UI, or "" if that has no name.
+func pageOf(s *store.Snapshot, stack, id string) string {
+	settings := routes.Settings().Get(s)
+	if origin := routes.UIOrigin(settings); origin != "" && !settings.GetUi().GetHooksOnly() {
+		return origin + "/skep/v1/ui/deployment?" + url.Values{"name": {stack}, "id": {id}}.Encode()
+	}
+	return ""
+}
+
+// asRegression turns the finding of a problem into that of its deployment, which is announced at once, and only once.
+func asRegression(s *store.Snapshot, f Finding, p *skepv1.Problem) Finding {
+	subject := "stack " + p.GetStack()
+	if title := deployments.Title(deployments.SummaryOf(s, p.GetStack(), p.GetDeploymentId())); title != "" {
+		subject += ": " + title
+	}
+	f.Subjects = map[string]string{fmt.Sprintf("%s/%s/%s", p.GetCode(), p.GetStack(), p.GetDeploymentId()): subject}
+	f.Urgent, f.URL = true, pageOf(s, p.GetStack(), p.GetDeploymentId())
+	return f
 }
 
 // isNews reports whether a verdict is announced. A user at a terminal has seen why a deployment has not begun.
@@ -77,7 +99,7 @@ func HasNewVerdict(old, updated *api.Resource) bool {
 	before := deployments.Histories().Decode(old).GetSummaries()
 	return slices.ContainsFunc(deployments.Histories().Decode(updated).GetSummaries(), func(d *skepv1.DeploymentSummary) bool {
 		return d.GetVerdictAt() != nil && !slices.ContainsFunc(before, func(was *skepv1.DeploymentSummary) bool {
-			return was.GetId() == d.GetId() && was.GetVerdict() == d.GetVerdict()
+			return was.GetId() == d.GetId() && was.GetVerdict() == d.GetVerdict() && (was.GetRegression() != nil) == (d.GetRegression() != nil)
 		})
 	})
 }

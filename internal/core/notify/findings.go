@@ -81,9 +81,13 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 		if len(p.GetNames()) == 0 {
 			f.Subjects[problemcode.Key(p, "")] = problemcode.WholeSwarm
 		}
-		if len(f.Subjects) > 0 {
-			list = append(list, f)
+		if len(f.Subjects) == 0 {
+			continue
 		}
+		if p.GetCode() == problemcode.ReleaseUnstable {
+			f = asRegression(s, f, p)
+		}
+		list = append(list, f)
 	}
 	return append(list, Events(s)...)
 }

@@ -43,6 +43,7 @@ const (
 	UpdatePaused         = "update-paused"
 	UpdateBlocked        = "update-blocked"
 	DeploymentFailed     = "deployment-failed"
+	ReleaseUnstable      = "release-unstable"
 	StackRollbackFailed  = "stack-rollback-failed"
 	StackMixedVersions   = "stack-mixed-versions"
 	FollowFailed         = "follow-failed"
@@ -52,6 +53,7 @@ const (
 // Area: git.
 const (
 	GitCommitFailed  = "git-commit-failed"
+	GitServiceLeft   = "git-service-left"
 	GitCommitHeld    = "git-commit-held"
 	GitCommitOverdue = "git-commit-overdue"
 	GitUnreachable   = "git-unreachable"
@@ -184,6 +186,7 @@ const (
 	GitPaused           = "git-paused"
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
+	GitOtherService     = "git-other-service"
 	GitJobMisplaced     = "git-job-misplaced"
 	TaskOutOfMemory     = "task-out-of-memory"
 	NodeRepaired        = "node-repaired"

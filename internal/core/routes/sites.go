@@ -56,7 +56,8 @@ func Labeled(service *api.Service) bool {
 // Sites returns the sites in the snapshot's scope, sorted by name, whether or not HTTPS is enabled.
 //
 // Admission keeps two services from claiming the same route, but labels may be older than the router, and an automatic
-// rollback is not admitted. Then a service that was rolled back yields, and otherwise the younger one.
+// rollback is not admitted. A deployment also gives a route to one service before it takes it from another. Then a service
+// that was rolled back yields, next one whose last update has changed its routes, and otherwise the younger one.
 func Sites(s *store.Snapshot) []Site {
 	if s.Scoped() {
 		return SitesOf(s, slices.DeleteFunc(labeled(s), func(v *api.Service) bool { return !s.Sees(v) })...)
@@ -93,10 +94,13 @@ func SitesAround(s *store.Snapshot, services []*api.Service) []Site {
 	})
 }
 
-// Preview returns the site that a version of a service would be if all other services took precedence.
-func Preview(s *store.Snapshot, service *api.Service) Site {
+// Preview returns the site that a version of a service would be if all other services took precedence, except for those
+// that are about to give up their routes. yields may be nil.
+func Preview(s *store.Snapshot, service *api.Service, yields func(*api.Service) bool) Site {
 	others, _ := sharing(s.Whole(), hostsOf(service))
-	others = slices.DeleteFunc(byPrecedence(others), func(v *api.Service) bool { return v.GetId() == service.GetId() })
+	others = slices.DeleteFunc(byPrecedence(others), func(v *api.Service) bool {
+		return v.GetId() == service.GetId() || yields != nil && yields(v)
+	})
 	return evaluate(s.Whole(), append(others, service))[len(others)]
 }
 
@@ -136,7 +140,11 @@ func sharing(s *store.Snapshot, hosts []string) ([]*api.Service, []string) {
 // byPrecedence sorts services in place, and returns them.
 func byPrecedence(list []*api.Service) []*api.Service {
 	rank := func(v *api.Service) int {
-		if rollout.ShowsRollback(v) {
+		label := func(spec *api.ServiceSpec) string { return spec.GetAnnotations().GetLabels()[Label] }
+		switch {
+		case rollout.ShowsRollback(v):
+			return 2
+		case v.GetPreviousSpec() != nil && label(v.GetPreviousSpec()) != label(v.GetSpec()):
 			return 1
 		}
 		return 0

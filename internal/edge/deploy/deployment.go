@@ -40,6 +40,8 @@ const (
 type Options struct {
 	// Prune removes the services of the stack that are not in the files.
 	Prune bool
+	// TakesRoutes moves the routes of those services once their successors run. Only the leader can do that.
+	TakesRoutes bool
 	// Only are the services to deploy, by their keys or names; empty for all. The others stay as they are.
 	Only []string
 	// Except names services to leave as they are.
@@ -249,12 +251,17 @@ func (p *Deployment) Apply(ctx context.Context, planID string) error {
 
 // drive deploys the services that remain, and prunes the others.
 func (p *Deployment) drive(ctx context.Context) error {
-	if p.o.Prune {
-		if err := p.findObsolete(ctx); err != nil {
-			return err
-		}
+	omitted, err := p.findObsolete(ctx)
+	if err != nil {
+		return err
 	}
 	if err := p.services(ctx); err != nil {
+		return p.afterPruning(err)
+	}
+	if p.o.Prune { // it may have removed some
+		omitted = p.obsolete
+	}
+	if err := p.handOverRoutes(ctx, omitted); err != nil {
 		return p.afterPruning(err)
 	}
 	return p.pruneAll(ctx)

@@ -21,29 +21,37 @@ import (
 // This file removes the services that are no longer in the files. Each runs for as long as it can, so that a deployment
 // that fails on a dependency has not removed a service whose successor it never created.
 
-// findObsolete lists the services that Options.Prune removes, and notes what the others are now.
-func (p *Deployment) findObsolete(ctx context.Context) error {
+// findObsolete returns the services that are not in the files, and notes that Options.Prune removes them, and what the
+// others are now.
+func (p *Deployment) findObsolete(ctx context.Context) ([]swarm.Service, error) {
+	if !p.o.Prune && !p.o.TakesRoutes {
+		return nil, nil
+	}
 	have, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(p.stack.Name)})
 	if err != nil {
-		return fmt.Errorf("list services: %w", err)
+		return nil, fmt.Errorf("list services: %w", err)
 	}
 	for _, ready := range p.ready {
 		if i := slices.IndexFunc(have.Items, func(s swarm.Service) bool { return s.Spec.Name == ready.spec.Name }); i >= 0 {
 			ready.before = new(have.Items[i])
 		}
 	}
-	p.obsolete = slices.DeleteFunc(have.Items, func(s swarm.Service) bool {
+	omitted := slices.DeleteFunc(have.Items, func(s swarm.Service) bool {
 		return slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[workload.RunLabel] != "" ||
 			slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name })
 	})
-	return nil
+	if p.o.Prune {
+		p.obsolete = omitted
+	}
+	return omitted, nil
 }
 
 // replace deploys a service after removing the obsolete ones that it takes over from. If the swarm denies it, which the
 // plan did not, other obsolete services use the quota that it needs.
 func (p *Deployment) replace(ctx context.Context, s compose.Service) (id string, err error) {
 	replaced := func(old swarm.Service) bool {
-		return p.successor(old) == s.Key || p.ready[s.Key].gains(exclusive, exclusive(old.Spec))
+		takesOver := p.successor(old) == s.Key || p.ready[s.Key].gains(exclusive, exclusive(old.Spec))
+		return takesOver && !p.servesUntilHandover(old, p.ready[s.Key])
 	}
 	if err := p.prune(ctx, replaced); err != nil {
 		return "", err
@@ -104,7 +112,16 @@ func program(spec swarm.ServiceSpec) []string {
 }
 
 // exclusive describes what two services may be unable to have at once: writable mounts, ports and routes.
-func exclusive(spec swarm.ServiceSpec) (list []string) {
+func exclusive(spec swarm.ServiceSpec) []string {
+	list := mountsAndPorts(spec)
+	https, _ := routes.Parse(spec.Labels) // invalid labels have no routes
+	for _, route := range https.Routes {
+		list = append(list, "route "+routes.Address(route))
+	}
+	return list
+}
+
+func mountsAndPorts(spec swarm.ServiceSpec) (list []string) {
 	if c := spec.TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
 			if m.Source != "" && !m.ReadOnly && !strings.HasSuffix(m.Source, ".sock") {
@@ -118,10 +135,6 @@ func exclusive(spec swarm.ServiceSpec) (list []string) {
 				list = append(list, fmt.Sprint("port ", port.PublishedPort))
 			}
 		}
-	}
-	https, _ := routes.Parse(spec.Labels) // invalid labels have no routes
-	for _, route := range https.Routes {
-		list = append(list, "route "+routes.Address(route))
 	}
 	return list
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -111,7 +112,9 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 		return err
 	}
 	p := &progress{state: d.State, id: id, remaining: deployments.Remaining(record), flushed: time.Now()}
-	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skep, record, p.options(ctx))
+	options := p.options(ctx)
+	options.TakesRoutes = gitsource.TakesRoutes(s, record.GetStack(), record.GetPerson().GetWho(), record.GetOptions().GetPrune())
+	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skep, record, options)
 	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {
 		p.flush(ctx)
 		return failure

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -209,6 +210,11 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		deployments.AddWarnings(summary, warnings)
 		deployments.End(tx, summary, v.state, v.reason)
 		rollback.NoteBroken(tx.Snapshot(), summary, v.run, v.down)
+		deployments.NoteCause(tx.Snapshot(), summary, v.run)
+		summary.Cause = mask.Text(summary.GetCause())
+		if err := gitsource.NoteLeft(tx, rand.Reader, summary, v.run); err != nil {
+			return err
+		}
 		return deployments.MarkRepaired(tx, rand.Reader, summary)
 	})
 }

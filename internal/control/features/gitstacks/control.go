@@ -55,6 +55,9 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 	case countRequests(req) > 1:
 		return model.Invalidf("stack %s: an action, a plan, applying the variables, hold and the other settings each need their own request",
 			req.GetStack())
+	case req.GetDismissLeft():
+		gitsource.DismissLeft(s, r)
+		return featurelevel.Require(s, feature.LevelRecovery, "dismissing the services that are not in the files")
 	case req.GetApplyVariables():
 		return cmp.Or(requireSafeguards(s, r, "deployments of the running commit"), gitsource.RequestApply(s, r))
 	case req.RollsBack != nil || req.Protect != nil:
@@ -86,7 +89,7 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 // countRequests counts the parts of a request that exclude each other.
 func countRequests(req *skepv1.ControlGitRequest) (n int) {
 	for _, isSet := range []bool{
-		req.GetAction() != skepv1.ControlGitRequest_SYNC || req.GetAccept(), req.GetPlan(), req.GetApplyVariables(),
+		req.GetAction() != skepv1.ControlGitRequest_SYNC || req.GetAccept(), req.GetPlan(), req.GetApplyVariables(), req.GetDismissLeft(),
 		req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED, req.RollsBack != nil || req.Protect != nil,
 	} {
 		if isSet {

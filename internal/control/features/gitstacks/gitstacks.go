@@ -117,6 +117,7 @@ func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*
 				status.DeployedMessage = gitsource.CurrentMessage(tx.Snapshot(), req.GetStack())
 			}
 		}
+		gitsource.MigrateLeft(tx.Snapshot(), r)
 		r.Status = status
 		gitsource.ExpireAcceptance(r)
 		gitsource.ExpireApply(r)

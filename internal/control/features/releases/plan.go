@@ -115,6 +115,8 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 	}
 	if req.GetPrune() {
 		t.others(specdiff.PlanRemove)
+	} else if err := t.takeRoutes(); err != nil {
+		return err
 	}
 	for _, s := range services {
 		t.service(s)

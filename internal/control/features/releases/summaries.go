@@ -89,7 +89,7 @@ func (d *Deployments) report(
 			return err
 		}
 		if connection != nil && deployments.SummaryOf(tx.Snapshot(), req.GetStack(), req.GetId()) == nil {
-			summary.AppliesVariables = gitsource.ApplyRequested(connection)
+			summary.AppliesVariables = gitsource.AppliesVariables(tx.Snapshot(), connection, commit)
 			if summary.GetAppliesVariables() || gitsource.Requested(connection) {
 				summary.Requester = connection.GetRequester()
 			}

@@ -30,7 +30,7 @@ A commit that would hide data is held until an operator accepts it.`,
 		RunE: cmdutil.RequireSubcommand,
 	}
 	c.AddCommand(addCommand(a), lsCommand(a), syncCommand(a), hookCommand(a), holdCommand(a), setCommand(a), trustCommand(a), rmCommand(a),
-		rotateCommand(a),
+		rotateCommand(a), dismissCommand(a),
 		switchCommand(a, "pause", "Stop deploying the commits of a stack", skepv1.ControlGitRequest_PAUSE,
 			"Stop checking the branch of a stack. A deployment that has begun continues.",
 			"paused stack %s: `skep git resume %[1]s` continues"),

@@ -116,6 +116,7 @@ func printDetails(a *cmdutil.App, info *skepv1.GitInfo) {
 		{"Running", cmdutil.OrDash(info.GetRunning())},
 		{"Newest", gitsource.Message(status.GetHead())},
 		{"Replaced", gitsource.Message(status.GetReplaced())},
+		{"Not in git", strings.Join(info.GetLeftServices(), ", ")},
 		{"State", stateOf(info)},
 	})
 	output := status.GetOutput()
