@@ -189,7 +189,11 @@ func (c *classic) failure(err error) (string, int) {
 		if quoted != nil {
 			command = m[1]
 		}
-		return fmt.Sprintf("The command '%s' returned a non-zero code: %s", command, m[2]), exitCode(err)
+		cause := ""
+		if strings.HasSuffix(text, outOfMemory) {
+			cause = outOfMemory
+		}
+		return fmt.Sprintf("The command '%s' returned a non-zero code: %s%s", command, m[2], cause), exitCode(err)
 	}
 	return text, 1
 }

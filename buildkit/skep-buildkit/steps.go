@@ -52,11 +52,14 @@ func (s *steps) Run(
 	close(ended)
 	if ctx.Err() != nil {
 		err = errors.Join(err, endCgroup("/sys/fs/cgroup", cgroup))
-	} else if err != nil && oomKills() > kills { // the victim may be a child, so the exit code does not show it
-		err = fmt.Errorf("%w: out of memory: the kernel killed a process during this step", err)
+	} else if err != nil && oomKills() > kills { // the victim may be a child, so any exit code can follow
+		err = fmt.Errorf("%w%s", err, outOfMemory)
 	}
 	return recorder, err
 }
+
+// outOfMemory ends the error of a step during which the kernel has killed a process.
+const outOfMemory = ": during this step, the kernel killed a process on the node for lack of memory"
 
 // oomKills returns how many processes the kernel has killed on this host for lack of memory. The count of a step's own
 // cgroup is gone when the step has ended.

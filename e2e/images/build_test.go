@@ -122,7 +122,7 @@ ENTRYPOINT ["cat", "/made"]
 		t.Errorf("label: %q", label)
 	}
 	out = postBuild(t.Context(), t, d, url.Values{}, buildArchive(t, harness.BuildContext(t, "FROM "+testimage.V1+"\nRUN exit 3\n")))
-	if !strings.HasSuffix(out, "The command '/bin/sh -c exit 3' returned a non-zero code: 3") {
+	if !strings.Contains(out, "The command '/bin/sh -c exit 3' returned a non-zero code: 3") {
 		t.Errorf("build that fails: %s", out)
 	}
 	hub := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))

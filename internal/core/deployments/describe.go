@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -102,6 +103,9 @@ func BrokenText(d *skepv1.DeploymentSummary) string {
 	text := "service " + d.GetBroken()[0] + " is still broken"
 	if len(d.GetBroken()) > 1 {
 		text = "services " + strings.Join(d.GetBroken(), ", ") + " are still broken"
+	}
+	if lifecycle.NodeRanOutOfMemory(d.GetError()) {
+		return text + ": free memory on the node, then see `skep status`"
 	}
 	if d.GetAdvice() == "" {
 		return text + ": deploy a fix"

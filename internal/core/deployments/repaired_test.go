@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -38,5 +39,14 @@ func TestRollbacksOfServicesRepair(t *testing.T) {
 		if !strings.HasPrefix(got, step.want) || step.want == "" && got != "" {
 			t.Errorf("after %s: %q, want %q", step.summary.GetId(), got, step.want)
 		}
+	}
+}
+
+func TestNodeOutOfMemoryAdvisesNoRollback(t *testing.T) {
+	got := deployments.Explain(&skepv1.DeploymentSummary{
+		State: deployments.Failed, Broken: []string{"db"}, Advice: "skep rollback shop 2", Error: lifecycle.OutOfMemory(0, true),
+	})
+	if strings.Contains(got, "rollback") || !strings.Contains(got, "free memory") {
+		t.Error(got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
@@ -122,7 +123,7 @@ func NoteBroken(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Depl
 			d.Broken = append(d.Broken, model.NameOf(service))
 		}
 	}
-	if len(d.GetBroken()) > 0 {
+	if len(d.GetBroken()) > 0 && !lifecycle.NodeRanOutOfMemory(d.GetError()) {
 		d.Advice = Advise(s, Request{Stack: d.GetStack()}).Command()
 	}
 }
