@@ -78,7 +78,7 @@ END
 	}
 	grow("small", `mem_small: 1 task was killed.*out of memory \(limit 32 MiB\)`)
 	grow("workers", `mem_workers: a process was killed: .* within its limit .* held by mem_workers .*, mem_db`)
-	m.run(t, `skep rm mem_workers; while docker ps --all | grep -q mem_workers; do sleep 1; done`)
+	m.run(t, `docker service rm mem_workers; while docker ps --all | grep -q mem_workers; do sleep 1; done`)
 	grow("huge", `mem_huge: 1 task was killed.*out of memory on machine .* held by mem_huge`)
 	if got := m.run(t, `docker service ps --format '{{.DesiredState}}' mem_db shop_web`); got != "Running\nRunning" {
 		t.Errorf("the tasks of other services are %q", got)
