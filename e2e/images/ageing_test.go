@@ -71,7 +71,8 @@ func TestAgeing(t *testing.T) {
 			n.wantDiskAgrees(t)
 		}
 	}
-	if earlier, last := slices.Max(used[:releases*2/3]), slices.Max(used[releases*2/3:]); last > earlier+earlier/10 {
+	// Nodes check their space every ten seconds, so the peaks vary.
+	if earlier, last := slices.Max(used[:releases*2/3]), slices.Max(used[releases*2/3:]); last > earlier+earlier/5 {
 		t.Errorf("disk use still grows: it was at most %d bytes, and in the last third %d", earlier, last)
 	}
 	n.WantProblem(t, "m1", 3*time.Minute)
@@ -79,7 +80,7 @@ func TestAgeing(t *testing.T) {
 	for _, service := range []string{"built", "loaded", "pulled"} {
 		n.Must(t, "", "rollback shop_"+service+" "+strconv.Itoa(releases/3-7)) // whose containers are gone
 	}
-	n.ExecInTask(t, "m1", "shop_db", "rm", "/data/file")
+	n.ExecInTask(t, "m1", "shop_db", "busybox", "rm", "/data/file")
 	n.Must(t, "", "volume restore shop_data --yes", "done")
 	n.WantFiles(t, "db", "row\n", "/data/file")
 	n.followAdvice(t)
