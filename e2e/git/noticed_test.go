@@ -92,20 +92,17 @@ func TestRouteBehindProxy(t *testing.T) {
 	f := emptyForge(t, 1)
 	url, credentials := f.ServeHTTPS(t)
 	const route = `labels: {skep.https: shop.localhost=80}, `
-	service := func(name, program, labels string) string {
-		return fmt.Sprintf(`  %s: {image: IMAGE, entrypoint: [sh, -c, %q], stop_signal: SIGKILL, deploy: {%supdate_config: {monitor: 1s}}}`+"\n",
-			name, program, labels)
+	service := func(name, keys, labels string) string {
+		return fmt.Sprintf("  %s: {image: IMAGE, %s, deploy: {%supdate_config: {monitor: 1s}}}\n", name, keys, labels)
 	}
-	answers := func(status string) string {
-		return `exec busybox nc -ll -p 80 -e sh -c 'sed -n /^.$$/q; printf "HTTP/1.1 ` + status + `\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"'`
-	}
-	proxy := service("proxy", "exec busybox nc -ll -p 80 -e busybox nc web 80", route)
-	f.Push(t, "Start", "compose.yaml", "services:\n"+proxy+service("web", answers("200 OK"), ""))
+	const works, fails = "command: [site]", "command: [site], environment: {BROKEN: all}"
+	proxy := service("proxy", `entrypoint: [sh, -c, "exec busybox nc -ll -p 80 -e busybox nc web 80"], init: true`, route)
+	f.Push(t, "Start", "compose.yaml", "services:\n"+proxy+service("web", works, ""))
 	f.Want(t, "skep https enable; skep git add shop "+url+credentials, "deployed")
 	get := "ip netns exec skep-" + f.Swarm.Name + "-m1 " +
 		`curl -sk --noproxy '*' -m 20 -o /dev/null -w '%{http_code}\n' --resolve shop.localhost:443:127.0.0.1 https://shop.localhost/`
 
-	bad := f.Push(t, "Break the page", "compose.yaml", "services:\n"+proxy+service("web", answers("500 Error"), ""))
+	bad := f.Push(t, "Break the page", "compose.yaml", "services:\n"+proxy+service("web", fails, ""))
 	f.Want(t, "skep git sync shop; for _ in {1..30}; do "+get+"; done", "500")
 	f.followAdvice(t, f.awaitStatus(t, "Likely cause: "+bad+" Break the page"), "skep rollback")
 
@@ -114,9 +111,9 @@ func TestRouteBehindProxy(t *testing.T) {
 		f.Want(t, "cd "+t.TempDir()+"; for _ in {1..60}; do ["+`[ $(`+get+`) != 200 ]] || break; sleep 0.5; done; `+
 			"(until test -e end; do "+get+" || true; done >codes) & "+command+"; sleep 3; touch end; wait; echo codes: $(sort -u codes).", "codes: 200.")
 	}
-	f.Push(t, "Drop the proxy", "compose.yaml", "services:\n"+service("web", answers("200 OK"), route))
+	f.Push(t, "Drop the proxy", "compose.yaml", "services:\n"+service("web", works, route))
 	withoutLoss("skep git sync shop; skep rm --service shop_proxy")
-	f.Push(t, "Rename", "compose.yaml", "services:\n"+service("site", answers("200 OK"), route))
+	f.Push(t, "Rename", "compose.yaml", "services:\n"+service("site", works, route))
 	withoutLoss("skep git add shop --prune " + url + credentials)
 	f.Want(t, "skep status; skep https ls", "Nothing is wrong", "shop_site")
 }
