@@ -26,6 +26,8 @@ type DeploymentRequest struct {
 	// ProtectJobs starts nothing while a job or migration of the stack is running; the response then names that service.
 	// Managers before Skep 1.1.0 ignore it.
 	ProtectJobs bool `json:",omitempty"`
+	// SkipBackup makes no backup for the label skep.backup.before-deploy. It needs Skep 1.2.0 on all managers.
+	SkipBackup bool `json:",omitempty"`
 	// SummaryID is the ID under which the caller has called [Client.ReportDeployment], if any.
 	SummaryID string `json:",omitempty"`
 }

@@ -117,14 +117,19 @@ func (x DeploymentSummary_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeploymentSummary_State.Descriptor instead.
 func (DeploymentSummary_State) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{1, 0}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // DeploymentHistory is the payload of a resource of kind skep.deployment-history, named skep.deployment-history/STACK.
 type DeploymentHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest comes first.
-	Summaries     []*DeploymentSummary `protobuf:"bytes,1,rep,name=summaries,proto3" json:"summaries,omitempty"`
+	Summaries []*DeploymentSummary `protobuf:"bytes,1,rep,name=summaries,proto3" json:"summaries,omitempty"`
+	// The remaining fields require feature level 22.
+	// The oldest comes first.
+	DataChanges []*DataChange `protobuf:"bytes,2,rep,name=data_changes,json=dataChanges,proto3" json:"data_changes,omitempty"`
+	// The migrations that the next deployment runs even if they are unchanged, because their data was restored.
+	Reruns        []string `protobuf:"bytes,3,rep,name=reruns,proto3" json:"reruns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +167,370 @@ func (*DeploymentHistory) Descriptor() ([]byte, []int) {
 func (x *DeploymentHistory) GetSummaries() []*DeploymentSummary {
 	if x != nil {
 		return x.Summaries
+	}
+	return nil
+}
+
+func (x *DeploymentHistory) GetDataChanges() []*DataChange {
+	if x != nil {
+		return x.DataChanges
+	}
+	return nil
+}
+
+func (x *DeploymentHistory) GetReruns() []string {
+	if x != nil {
+		return x.Reruns
+	}
+	return nil
+}
+
+// DataChange is a deployment that may change the data of services with the label skep.backup.before-deploy.
+type DataChange struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	DeploymentId string                 `protobuf:"bytes,1,opt,name=deployment_id,json=deploymentId,proto3" json:"deployment_id,omitempty"`
+	// When its backups were complete, or were skipped.
+	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	// The jobs and migrations that it runs, and the services with that label whose images it changes.
+	Migrations []string `protobuf:"bytes,3,rep,name=migrations,proto3" json:"migrations,omitempty"`
+	Upgraded   []string `protobuf:"bytes,4,rep,name=upgraded,proto3" json:"upgraded,omitempty"`
+	// The last revision of the stack that had succeeded before it.
+	Revision uint64              `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Backups  []*DeploymentBackup `protobuf:"bytes,6,rep,name=backups,proto3" json:"backups,omitempty"`
+	// True once it has written one of those services, and once it has succeeded.
+	Begun     bool `protobuf:"varint,7,opt,name=begun,proto3" json:"begun,omitempty"`
+	Succeeded bool `protobuf:"varint,8,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// The first revision that has succeeded with this data, and whether a rollback has undone that.
+	AcceptedRevision uint64 `protobuf:"varint,9,opt,name=accepted_revision,json=acceptedRevision,proto3" json:"accepted_revision,omitempty"`
+	Undone           bool   `protobuf:"varint,10,opt,name=undone,proto3" json:"undone,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *DataChange) Reset() {
+	*x = DataChange{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataChange) ProtoMessage() {}
+
+func (x *DataChange) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataChange.ProtoReflect.Descriptor instead.
+func (*DataChange) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DataChange) GetDeploymentId() string {
+	if x != nil {
+		return x.DeploymentId
+	}
+	return ""
+}
+
+func (x *DataChange) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *DataChange) GetMigrations() []string {
+	if x != nil {
+		return x.Migrations
+	}
+	return nil
+}
+
+func (x *DataChange) GetUpgraded() []string {
+	if x != nil {
+		return x.Upgraded
+	}
+	return nil
+}
+
+func (x *DataChange) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *DataChange) GetBackups() []*DeploymentBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *DataChange) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
+func (x *DataChange) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *DataChange) GetAcceptedRevision() uint64 {
+	if x != nil {
+		return x.AcceptedRevision
+	}
+	return 0
+}
+
+func (x *DataChange) GetUndone() bool {
+	if x != nil {
+		return x.Undone
+	}
+	return false
+}
+
+// DeploymentBackup is the backup of one slot before a deployment.
+type DeploymentBackup struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Slot    uint64                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	Target  string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
+	// Empty if it was skipped, or is no longer kept for the deployment.
+	Snapshot       string                 `protobuf:"bytes,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Time           *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	Dump           bool                   `protobuf:"varint,6,opt,name=dump,proto3" json:"dump,omitempty"`
+	HasDirectories bool                   `protobuf:"varint,7,opt,name=has_directories,json=hasDirectories,proto3" json:"has_directories,omitempty"`
+	// The ID of the transfer that has restored it, or an earlier backup.
+	RestoredBy    string `protobuf:"bytes,8,opt,name=restored_by,json=restoredBy,proto3" json:"restored_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeploymentBackup) Reset() {
+	*x = DeploymentBackup{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeploymentBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeploymentBackup) ProtoMessage() {}
+
+func (x *DeploymentBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeploymentBackup.ProtoReflect.Descriptor instead.
+func (*DeploymentBackup) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DeploymentBackup) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *DeploymentBackup) GetSlot() uint64 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *DeploymentBackup) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *DeploymentBackup) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *DeploymentBackup) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *DeploymentBackup) GetDump() bool {
+	if x != nil {
+		return x.Dump
+	}
+	return false
+}
+
+func (x *DeploymentBackup) GetHasDirectories() bool {
+	if x != nil {
+		return x.HasDirectories
+	}
+	return false
+}
+
+func (x *DeploymentBackup) GetRestoredBy() string {
+	if x != nil {
+		return x.RestoredBy
+	}
+	return ""
+}
+
+// WayBack says how to return to the data from before a migration. It is not stored.
+type WayBack struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Backups []*DeploymentBackup    `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	// Names them with their age, and says what is lost.
+	Text  string         `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Steps []*WayBackStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// Sentences to read first, such as when a newer backup is the better choice.
+	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WayBack) Reset() {
+	*x = WayBack{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WayBack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WayBack) ProtoMessage() {}
+
+func (x *WayBack) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WayBack.ProtoReflect.Descriptor instead.
+func (*WayBack) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WayBack) GetBackups() []*DeploymentBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *WayBack) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *WayBack) GetSteps() []*WayBackStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *WayBack) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+type WayBackStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Such as "stop the writers".
+	Title string `protobuf:"bytes,1,opt,name=title,proto3" json:"title,omitempty"`
+	// To run in this order. Empty if only the user knows the command.
+	Commands      []string `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WayBackStep) Reset() {
+	*x = WayBackStep{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WayBackStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WayBackStep) ProtoMessage() {}
+
+func (x *WayBackStep) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WayBackStep.ProtoReflect.Descriptor instead.
+func (*WayBackStep) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WayBackStep) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *WayBackStep) GetCommands() []string {
+	if x != nil {
+		return x.Commands
 	}
 	return nil
 }
@@ -228,14 +597,19 @@ type DeploymentSummary struct {
 	// Set if something that worked has failed soon after it had succeeded. The state stays.
 	Regression *Regression `protobuf:"bytes,34,opt,name=regression,proto3" json:"regression,omitempty"`
 	// After a failure on the leader: its cause in one sentence, without the output of containers.
-	Cause         string `protobuf:"bytes,35,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause string `protobuf:"bytes,35,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The backups that its last attempt has made before any change, and whether a user has skipped them.
+	Backups       []*DeploymentBackup `protobuf:"bytes,36,rep,name=backups,proto3" json:"backups,omitempty"`
+	SkippedBackup bool                `protobuf:"varint,37,opt,name=skipped_backup,json=skippedBackup,proto3" json:"skipped_backup,omitempty"`
+	// Not stored: set if it has failed, is unstable or was undone after a migration, and for the rollback of such a one.
+	WayBack       *WayBack `protobuf:"bytes,38,opt,name=way_back,json=wayBack,proto3" json:"way_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeploymentSummary) Reset() {
 	*x = DeploymentSummary{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +621,7 @@ func (x *DeploymentSummary) String() string {
 func (*DeploymentSummary) ProtoMessage() {}
 
 func (x *DeploymentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +634,7 @@ func (x *DeploymentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSummary.ProtoReflect.Descriptor instead.
 func (*DeploymentSummary) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeploymentSummary) GetId() string {
@@ -508,6 +882,27 @@ func (x *DeploymentSummary) GetCause() string {
 	return ""
 }
 
+func (x *DeploymentSummary) GetBackups() []*DeploymentBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *DeploymentSummary) GetSkippedBackup() bool {
+	if x != nil {
+		return x.SkippedBackup
+	}
+	return false
+}
+
+func (x *DeploymentSummary) GetWayBack() *WayBack {
+	if x != nil {
+		return x.WayBack
+	}
+	return nil
+}
+
 // Regression is what began to fail soon after a successful deployment.
 type Regression struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -526,7 +921,7 @@ type Regression struct {
 
 func (x *Regression) Reset() {
 	*x = Regression{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +933,7 @@ func (x *Regression) String() string {
 func (*Regression) ProtoMessage() {}
 
 func (x *Regression) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +946,7 @@ func (x *Regression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Regression.ProtoReflect.Descriptor instead.
 func (*Regression) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Regression) GetServices() []string {
@@ -602,7 +997,7 @@ type RollbackTarget struct {
 
 func (x *RollbackTarget) Reset() {
 	*x = RollbackTarget{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +1009,7 @@ func (x *RollbackTarget) String() string {
 func (*RollbackTarget) ProtoMessage() {}
 
 func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +1022,7 @@ func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTarget.ProtoReflect.Descriptor instead.
 func (*RollbackTarget) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RollbackTarget) GetService() string {
@@ -656,7 +1051,7 @@ type KeptService struct {
 
 func (x *KeptService) Reset() {
 	*x = KeptService{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +1063,7 @@ func (x *KeptService) String() string {
 func (*KeptService) ProtoMessage() {}
 
 func (x *KeptService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +1076,7 @@ func (x *KeptService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptService.ProtoReflect.Descriptor instead.
 func (*KeptService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeptService) GetName() string {
@@ -712,7 +1107,7 @@ type DeploymentLogFile struct {
 
 func (x *DeploymentLogFile) Reset() {
 	*x = DeploymentLogFile{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +1119,7 @@ func (x *DeploymentLogFile) String() string {
 func (*DeploymentLogFile) ProtoMessage() {}
 
 func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +1132,7 @@ func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLogFile.ProtoReflect.Descriptor instead.
 func (*DeploymentLogFile) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeploymentLogFile) GetAttempt() string {
@@ -794,7 +1189,7 @@ type ReportDeploymentRequest struct {
 
 func (x *ReportDeploymentRequest) Reset() {
 	*x = ReportDeploymentRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +1201,7 @@ func (x *ReportDeploymentRequest) String() string {
 func (*ReportDeploymentRequest) ProtoMessage() {}
 
 func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +1214,7 @@ func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReportDeploymentRequest) GetStack() string {
@@ -910,7 +1305,7 @@ type ReportDeploymentResponse struct {
 
 func (x *ReportDeploymentResponse) Reset() {
 	*x = ReportDeploymentResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1317,7 @@ func (x *ReportDeploymentResponse) String() string {
 func (*ReportDeploymentResponse) ProtoMessage() {}
 
 func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1330,7 @@ func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportDeploymentResponse) GetLogSize() uint64 {
@@ -962,7 +1357,7 @@ type ListDeploymentsRequest struct {
 
 func (x *ListDeploymentsRequest) Reset() {
 	*x = ListDeploymentsRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1369,7 @@ func (x *ListDeploymentsRequest) String() string {
 func (*ListDeploymentsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1382,7 @@ func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListDeploymentsRequest) GetStack() string {
@@ -1007,7 +1402,7 @@ type ListDeploymentsResponse struct {
 
 func (x *ListDeploymentsResponse) Reset() {
 	*x = ListDeploymentsResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1414,7 @@ func (x *ListDeploymentsResponse) String() string {
 func (*ListDeploymentsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1427,7 @@ func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListDeploymentsResponse) GetDeployments() []*DeploymentSummary {
@@ -1055,7 +1450,7 @@ type GetDeploymentLogRequest struct {
 
 func (x *GetDeploymentLogRequest) Reset() {
 	*x = GetDeploymentLogRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1462,7 @@ func (x *GetDeploymentLogRequest) String() string {
 func (*GetDeploymentLogRequest) ProtoMessage() {}
 
 func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1475,7 @@ func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogRequest.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetDeploymentLogRequest) GetStack() string {
@@ -1126,7 +1521,7 @@ type GetDeploymentLogResponse struct {
 
 func (x *GetDeploymentLogResponse) Reset() {
 	*x = GetDeploymentLogResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1533,7 @@ func (x *GetDeploymentLogResponse) String() string {
 func (*GetDeploymentLogResponse) ProtoMessage() {}
 
 func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1546,7 @@ func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogResponse.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetDeploymentLogResponse) GetSummary() *DeploymentSummary {
@@ -1193,9 +1588,44 @@ var File_skep_v1_deploymentrecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
-	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
+	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"\x9d\x01\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xd9\v\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\x126\n" +
+	"\fdata_changes\x18\x02 \x03(\v2\x13.skep.v1.DataChangeR\vdataChanges\x12\x16\n" +
+	"\x06reruns\x18\x03 \x03(\tR\x06reruns\"\xe3\x02\n" +
+	"\n" +
+	"DataChange\x12#\n" +
+	"\rdeployment_id\x18\x01 \x01(\tR\fdeploymentId\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1e\n" +
+	"\n" +
+	"migrations\x18\x03 \x03(\tR\n" +
+	"migrations\x12\x1a\n" +
+	"\bupgraded\x18\x04 \x03(\tR\bupgraded\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\x123\n" +
+	"\abackups\x18\x06 \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12\x14\n" +
+	"\x05begun\x18\a \x01(\bR\x05begun\x12\x1c\n" +
+	"\tsucceeded\x18\b \x01(\bR\tsucceeded\x12+\n" +
+	"\x11accepted_revision\x18\t \x01(\x04R\x10acceptedRevision\x12\x16\n" +
+	"\x06undone\x18\n" +
+	" \x01(\bR\x06undone\"\x82\x02\n" +
+	"\x10DeploymentBackup\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\tR\x06target\x12\x1a\n" +
+	"\bsnapshot\x18\x04 \x01(\tR\bsnapshot\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
+	"\x04dump\x18\x06 \x01(\bR\x04dump\x12'\n" +
+	"\x0fhas_directories\x18\a \x01(\bR\x0ehasDirectories\x12\x1f\n" +
+	"\vrestored_by\x18\b \x01(\tR\n" +
+	"restoredBy\"\x94\x01\n" +
+	"\aWayBack\x123\n" +
+	"\abackups\x18\x01 \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12*\n" +
+	"\x05steps\x18\x03 \x03(\v2\x14.skep.v1.WayBackStepR\x05steps\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"?\n" +
+	"\vWayBackStep\x12\x14\n" +
+	"\x05title\x18\x01 \x01(\tR\x05title\x12\x1a\n" +
+	"\bcommands\x18\x02 \x03(\tR\bcommands\"\xe2\f\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1236,7 +1666,10 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"regression\x18\" \x01(\v2\x13.skep.v1.RegressionR\n" +
 	"regression\x12\x14\n" +
-	"\x05cause\x18# \x01(\tR\x05cause\"\xe6\x01\n" +
+	"\x05cause\x18# \x01(\tR\x05cause\x123\n" +
+	"\abackups\x18$ \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12%\n" +
+	"\x0eskipped_backup\x18% \x01(\bR\rskippedBackup\x12+\n" +
+	"\bway_back\x18& \x01(\v2\x10.skep.v1.WayBackR\awayBack\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +
@@ -1319,47 +1752,59 @@ func file_skep_v1_deploymentrecords_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_deploymentrecords_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_skep_v1_deploymentrecords_proto_goTypes = []any{
 	(DeploymentSummary_State)(0),     // 0: skep.v1.DeploymentSummary.State
 	(*DeploymentHistory)(nil),        // 1: skep.v1.DeploymentHistory
-	(*DeploymentSummary)(nil),        // 2: skep.v1.DeploymentSummary
-	(*Regression)(nil),               // 3: skep.v1.Regression
-	(*RollbackTarget)(nil),           // 4: skep.v1.RollbackTarget
-	(*KeptService)(nil),              // 5: skep.v1.KeptService
-	(*DeploymentLogFile)(nil),        // 6: skep.v1.DeploymentLogFile
-	(*ReportDeploymentRequest)(nil),  // 7: skep.v1.ReportDeploymentRequest
-	(*ReportDeploymentResponse)(nil), // 8: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsRequest)(nil),   // 9: skep.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),  // 10: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogRequest)(nil),  // 11: skep.v1.GetDeploymentLogRequest
-	(*GetDeploymentLogResponse)(nil), // 12: skep.v1.GetDeploymentLogResponse
-	(*GitCommit)(nil),                // 13: skep.v1.GitCommit
-	(*timestamppb.Timestamp)(nil),    // 14: google.protobuf.Timestamp
+	(*DataChange)(nil),               // 2: skep.v1.DataChange
+	(*DeploymentBackup)(nil),         // 3: skep.v1.DeploymentBackup
+	(*WayBack)(nil),                  // 4: skep.v1.WayBack
+	(*WayBackStep)(nil),              // 5: skep.v1.WayBackStep
+	(*DeploymentSummary)(nil),        // 6: skep.v1.DeploymentSummary
+	(*Regression)(nil),               // 7: skep.v1.Regression
+	(*RollbackTarget)(nil),           // 8: skep.v1.RollbackTarget
+	(*KeptService)(nil),              // 9: skep.v1.KeptService
+	(*DeploymentLogFile)(nil),        // 10: skep.v1.DeploymentLogFile
+	(*ReportDeploymentRequest)(nil),  // 11: skep.v1.ReportDeploymentRequest
+	(*ReportDeploymentResponse)(nil), // 12: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsRequest)(nil),   // 13: skep.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),  // 14: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogRequest)(nil),  // 15: skep.v1.GetDeploymentLogRequest
+	(*GetDeploymentLogResponse)(nil), // 16: skep.v1.GetDeploymentLogResponse
+	(*timestamppb.Timestamp)(nil),    // 17: google.protobuf.Timestamp
+	(*GitCommit)(nil),                // 18: skep.v1.GitCommit
 }
 var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
-	2,  // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
-	0,  // 1: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
-	13, // 2: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
-	14, // 3: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
-	0,  // 4: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
-	14, // 5: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
-	14, // 6: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
-	5,  // 7: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
-	4,  // 8: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
-	3,  // 9: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
-	14, // 10: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
-	14, // 11: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
-	13, // 12: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
-	0,  // 13: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
-	2,  // 14: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	2,  // 15: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
-	2,  // 16: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	6,  // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
+	2,  // 1: skep.v1.DeploymentHistory.data_changes:type_name -> skep.v1.DataChange
+	17, // 2: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
+	3,  // 3: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
+	17, // 4: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
+	3,  // 5: skep.v1.WayBack.backups:type_name -> skep.v1.DeploymentBackup
+	5,  // 6: skep.v1.WayBack.steps:type_name -> skep.v1.WayBackStep
+	0,  // 7: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
+	18, // 8: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
+	17, // 9: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
+	0,  // 10: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
+	17, // 11: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
+	17, // 12: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
+	9,  // 13: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
+	8,  // 14: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
+	7,  // 15: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
+	3,  // 16: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
+	4,  // 17: skep.v1.DeploymentSummary.way_back:type_name -> skep.v1.WayBack
+	17, // 18: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
+	17, // 19: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
+	18, // 20: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
+	0,  // 21: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
+	6,  // 22: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	6,  // 23: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
+	6,  // 24: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deploymentrecords_proto_init() }
@@ -1374,7 +1819,7 @@ func file_skep_v1_deploymentrecords_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deploymentrecords_proto_rawDesc), len(file_skep_v1_deploymentrecords_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

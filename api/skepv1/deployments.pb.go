@@ -99,7 +99,8 @@ type Deployment struct {
 	Options *DeploymentOptions `protobuf:"bytes,11,opt,name=options,proto3" json:"options,omitempty"`
 	// What it has reported so far.
 	Messages []*DeploymentMessage `protobuf:"bytes,12,rep,name=messages,proto3" json:"messages,omitempty"`
-	// If it has ended before it succeeded: CANCELED, REPLACED or TIMED_OUT, or unset for a failure. Requires feature level 21.
+	// If it has ended before it succeeded: CANCELED, REPLACED, TIMED_OUT or REFUSED, or unset for a failure.
+	// Requires feature level 21.
 	Stopped       DeploymentSummary_State `protobuf:"varint,13,opt,name=stopped,proto3,enum=skep.v1.DeploymentSummary_State" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -282,7 +283,9 @@ type DeploymentOptions struct {
 	// Limits each wait for a dependency. Zero means five minutes.
 	Timeout *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// One line that the revisions of the deployment record, such as a commit. Requires feature level 14.
-	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	// Makes no backup for the label skep.backup.before-deploy. Requires feature level 22.
+	SkipBackup    bool `protobuf:"varint,6,opt,name=skip_backup,json=skipBackup,proto3" json:"skip_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,6 +353,13 @@ func (x *DeploymentOptions) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *DeploymentOptions) GetSkipBackup() bool {
+	if x != nil {
+		return x.SkipBackup
+	}
+	return false
 }
 
 type DeploymentMessage struct {
@@ -959,13 +969,15 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\bmessages\x18\f \x03(\v2\x1a.skep.v1.DeploymentMessageR\bmessages\x12:\n" +
 	"\astopped\x18\r \x01(\x0e2 .skep.v1.DeploymentSummary.StateR\astopped\"I\n" +
 	"\x10EndedDeployments\x125\n" +
-	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\xaa\x01\n" +
+	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\xcb\x01\n" +
 	"\x11DeploymentOptions\x12\x14\n" +
 	"\x05prune\x18\x01 \x01(\bR\x05prune\x12\x12\n" +
 	"\x04keep\x18\x02 \x03(\tR\x04keep\x12\x1c\n" +
 	"\toverwrite\x18\x03 \x01(\bR\toverwrite\x123\n" +
 	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"\xb5\x01\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x12\x1f\n" +
+	"\vskip_backup\x18\x06 \x01(\bR\n" +
+	"skipBackup\"\xb5\x01\n" +
 	"\x11DeploymentMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.skep.v1.DeploymentMessage.KindR\x04kind\x12\x17\n" +
 	"\x04text\x18\x02 \x01(\tB\x03\x80\x01\x01R\x04text\"R\n" +

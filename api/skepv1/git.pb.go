@@ -385,9 +385,11 @@ type GitRecord struct {
 	// The caller of the last request in sync; empty if that has changed the connection.
 	Requester string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
 	// Unset until the job has reported at feature level 22.
-	Left          *LeftServices `protobuf:"bytes,20,opt,name=left,proto3" json:"left,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Left *LeftServices `protobuf:"bytes,20,opt,name=left,proto3" json:"left,omitempty"`
+	// The last request in sync that skips the backup before its deployment.
+	SkipBackupSync uint64 `protobuf:"varint,21,opt,name=skip_backup_sync,json=skipBackupSync,proto3" json:"skip_backup_sync,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GitRecord) Reset() {
@@ -558,6 +560,13 @@ func (x *GitRecord) GetLeft() *LeftServices {
 		return x.Left
 	}
 	return nil
+}
+
+func (x *GitRecord) GetSkipBackupSync() uint64 {
+	if x != nil {
+		return x.SkipBackupSync
+	}
+	return 0
 }
 
 // LeftServices are the services of a stack that were not in the files of its last deployed commit.
@@ -1907,7 +1916,9 @@ type ControlGitRequest struct {
 	// With accept, the ID of the commit whose warning the user has seen. The request fails if another one is held.
 	HeldCommit string `protobuf:"bytes,9,opt,name=held_commit,json=heldCommit,proto3" json:"held_commit,omitempty"`
 	// Accept the services that are not in the files, in place of the action. Requires feature level 22.
-	DismissLeft   bool `protobuf:"varint,10,opt,name=dismiss_left,json=dismissLeft,proto3" json:"dismiss_left,omitempty"`
+	DismissLeft bool `protobuf:"varint,10,opt,name=dismiss_left,json=dismissLeft,proto3" json:"dismiss_left,omitempty"`
+	// With SYNC or FORCE: make no backup for the label skep.backup.before-deploy. Requires feature level 22.
+	SkipBackup    bool `protobuf:"varint,11,opt,name=skip_backup,json=skipBackup,proto3" json:"skip_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2008,6 +2019,13 @@ func (x *ControlGitRequest) GetHeldCommit() string {
 func (x *ControlGitRequest) GetDismissLeft() bool {
 	if x != nil {
 		return x.DismissLeft
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetSkipBackup() bool {
+	if x != nil {
+		return x.SkipBackup
 	}
 	return false
 }
@@ -2625,7 +2643,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
 	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
-	"\bprofiles\x18\r \x03(\tR\bprofiles\"\x8c\x05\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xb6\x05\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -2654,7 +2672,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"apply_sync\x18\x11 \x01(\x04R\tapplySync\x125\n" +
 	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\x12\x1c\n" +
 	"\trequester\x18\x13 \x01(\tR\trequester\x12)\n" +
-	"\x04left\x18\x14 \x01(\v2\x15.skep.v1.LeftServicesR\x04left\"@\n" +
+	"\x04left\x18\x14 \x01(\v2\x15.skep.v1.LeftServicesR\x04left\x12(\n" +
+	"\x10skip_backup_sync\x18\x15 \x01(\x04R\x0eskipBackupSync\"@\n" +
 	"\fLeftServices\x120\n" +
 	"\bservices\x18\x01 \x03(\v2\x14.skep.v1.LeftServiceR\bservices\"x\n" +
 	"\vLeftService\x12\x0e\n" +
@@ -2776,7 +2795,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x0fWakeGitResponse\"(\n" +
 	"\x10RemoveGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x13\n" +
-	"\x11RemoveGitResponse\"\xfd\x03\n" +
+	"\x11RemoveGitResponse\"\x9e\x04\n" +
 	"\x11ControlGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.skep.v1.ControlGitRequest.ActionR\x06action\x12\x16\n" +
@@ -2790,7 +2809,9 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\vheld_commit\x18\t \x01(\tR\n" +
 	"heldCommit\x12!\n" +
 	"\fdismiss_left\x18\n" +
-	" \x01(\bR\vdismissLeft\"4\n" +
+	" \x01(\bR\vdismissLeft\x12\x1f\n" +
+	"\vskip_backup\x18\v \x01(\bR\n" +
+	"skipBackup\"4\n" +
 	"\x06Action\x12\b\n" +
 	"\x04SYNC\x10\x00\x12\t\n" +
 	"\x05FORCE\x10\x01\x12\t\n" +

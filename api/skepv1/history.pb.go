@@ -890,8 +890,10 @@ type RollbackDetails struct {
 	// The services that keep their current version, or a current secret value.
 	Kept []*KeptService `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
 	// The summary of the rollback, and its stack. Both are empty if the swarm keeps none, or nothing was changed.
-	Stack         string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
-	SummaryId     string `protobuf:"bytes,4,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	Stack     string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
+	SummaryId string `protobuf:"bytes,4,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	// Set if a migration has run since the revision, and has a backup.
+	WayBack       *WayBack `protobuf:"bytes,5,opt,name=way_back,json=wayBack,proto3" json:"way_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -952,6 +954,13 @@ func (x *RollbackDetails) GetSummaryId() string {
 		return x.SummaryId
 	}
 	return ""
+}
+
+func (x *RollbackDetails) GetWayBack() *WayBack {
+	if x != nil {
+		return x.WayBack
+	}
+	return nil
 }
 
 type ReturnToResponse struct {
@@ -1545,13 +1554,14 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x0fRollbackOptions\x12\x18\n" +
 	"\asecrets\x18\x01 \x01(\bR\asecrets\x12\x12\n" +
 	"\x04jobs\x18\x02 \x01(\bR\x04jobs\x123\n" +
-	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x8a\x01\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xb7\x01\n" +
 	"\x0fRollbackDetails\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12(\n" +
 	"\x04kept\x18\x02 \x03(\v2\x14.skep.v1.KeptServiceR\x04kept\x12\x14\n" +
 	"\x05stack\x18\x03 \x01(\tR\x05stack\x12\x1d\n" +
 	"\n" +
-	"summary_id\x18\x04 \x01(\tR\tsummaryId\"\xdd\x01\n" +
+	"summary_id\x18\x04 \x01(\tR\tsummaryId\x12+\n" +
+	"\bway_back\x18\x05 \x01(\v2\x10.skep.v1.WayBackR\awayBack\"\xdd\x01\n" +
 	"\x10ReturnToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12&\n" +
@@ -1652,10 +1662,11 @@ var file_skep_v1_history_proto_goTypes = []any{
 	(*SettingChange)(nil),              // 23: skep.v1.SettingChange
 	(*durationpb.Duration)(nil),        // 24: google.protobuf.Duration
 	(*KeptService)(nil),                // 25: skep.v1.KeptService
-	(*StackPlan)(nil),                  // 26: skep.v1.StackPlan
-	(*PlannedStep)(nil),                // 27: skep.v1.PlannedStep
-	(*GetRolloutRequest)(nil),          // 28: skep.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),            // 29: skep.v1.RolloutProgress
+	(*WayBack)(nil),                    // 26: skep.v1.WayBack
+	(*StackPlan)(nil),                  // 27: skep.v1.StackPlan
+	(*PlannedStep)(nil),                // 28: skep.v1.PlannedStep
+	(*GetRolloutRequest)(nil),          // 29: skep.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),            // 30: skep.v1.RolloutProgress
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
 	22, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
@@ -1670,35 +1681,36 @@ var file_skep_v1_history_proto_depIdxs = []int32{
 	11, // 9: skep.v1.ReturnToRequest.options:type_name -> skep.v1.RollbackOptions
 	24, // 10: skep.v1.RollbackOptions.timeout:type_name -> google.protobuf.Duration
 	25, // 11: skep.v1.RollbackDetails.kept:type_name -> skep.v1.KeptService
-	23, // 12: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
-	26, // 13: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
-	12, // 14: skep.v1.ReturnToResponse.details:type_name -> skep.v1.RollbackDetails
-	18, // 15: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
-	22, // 16: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
-	27, // 17: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
-	11, // 18: skep.v1.ReturnStackToRequest.options:type_name -> skep.v1.RollbackOptions
-	26, // 19: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
-	21, // 20: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
-	12, // 21: skep.v1.ReturnStackToResponse.details:type_name -> skep.v1.RollbackDetails
-	7,  // 22: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
-	10, // 23: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	28, // 24: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
-	14, // 25: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	4,  // 26: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
-	16, // 27: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	19, // 28: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	8,  // 29: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	13, // 30: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	29, // 31: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
-	15, // 32: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	5,  // 33: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
-	17, // 34: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	20, // 35: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	29, // [29:36] is the sub-list for method output_type
-	22, // [22:29] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	26, // 12: skep.v1.RollbackDetails.way_back:type_name -> skep.v1.WayBack
+	23, // 13: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
+	27, // 14: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
+	12, // 15: skep.v1.ReturnToResponse.details:type_name -> skep.v1.RollbackDetails
+	18, // 16: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
+	22, // 17: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
+	28, // 18: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
+	11, // 19: skep.v1.ReturnStackToRequest.options:type_name -> skep.v1.RollbackOptions
+	27, // 20: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
+	21, // 21: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	12, // 22: skep.v1.ReturnStackToResponse.details:type_name -> skep.v1.RollbackDetails
+	7,  // 23: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
+	10, // 24: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
+	29, // 25: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
+	14, // 26: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	4,  // 27: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	16, // 28: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	19, // 29: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	8,  // 30: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	13, // 31: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	30, // 32: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
+	15, // 33: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	5,  // 34: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	17, // 35: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	20, // 36: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_history_proto_init() }

@@ -909,7 +909,9 @@ type BackupOrder struct {
 	// As in BackupStatus.
 	All bool `protobuf:"varint,13,opt,name=all,proto3" json:"all,omitempty"`
 	// What selects these backups in a command; empty for the name of the slot.
-	Name          string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
+	// The snapshots from before deployments, which are not deleted.
+	Kept          []string `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1040,6 +1042,13 @@ func (x *BackupOrder) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *BackupOrder) GetKept() []string {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
 }
 
 // TreeMessage is a message of the protocol that copies a directory tree. The receiver first sends what it has, as
@@ -1562,7 +1571,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
 	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
 	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
-	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\x9f\x04\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xb3\x04\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
@@ -1579,7 +1588,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06places\x18\v \x03(\v2\x13.skep.v1.PlaceOrderR\x06places\x12,\n" +
 	"\x12pause_limit_millis\x18\f \x01(\x04R\x10pauseLimitMillis\x12\x10\n" +
 	"\x03all\x18\r \x01(\bR\x03all\x12\x12\n" +
-	"\x04name\x18\x0e \x01(\tR\x04name\x1a9\n" +
+	"\x04name\x18\x0e \x01(\tR\x04name\x12\x12\n" +
+	"\x04kept\x18\x0f \x03(\tR\x04kept\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +

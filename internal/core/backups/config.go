@@ -61,7 +61,7 @@ type Config struct {
 func Labels(all map[string]string) map[string]string {
 	labels := map[string]string{}
 	for key, value := range all {
-		if key == volumespec.BackupLabel || strings.HasPrefix(key, volumespec.BackupLabel+".") {
+		if key == volumespec.BackupLabel || strings.HasPrefix(key, volumespec.BackupLabel+".") && key != volumespec.BeforeDeployLabel {
 			labels[key] = value
 		}
 	}

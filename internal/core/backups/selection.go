@@ -72,10 +72,11 @@ func HasOwn(s *store.Snapshot, service *api.Service) bool {
 	return Labeled(service) || HasSettings(spec.GetAnnotations().GetLabels()) && selectionOf(spec, AllTarget(s)).hasOwn
 }
 
-// HasSettings reports whether some labels say how to back up, and not only whether and what.
+// HasSettings reports whether some labels say how to back up, and not only whether, what, and before which deployments.
 func HasSettings(labels map[string]string) bool {
 	for key := range labels {
-		if strings.HasPrefix(key, volumespec.BackupLabel+".") && key != IncludeLabel && key != ExcludeLabel {
+		isSelection := key == IncludeLabel || key == ExcludeLabel || key == volumespec.BeforeDeployLabel
+		if strings.HasPrefix(key, volumespec.BackupLabel+".") && !isSelection {
 			return true
 		}
 	}

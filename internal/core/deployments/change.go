@@ -129,7 +129,7 @@ func Record(tx *store.Tx, random io.Reader, w Write) (own *skepv1.Deployment, er
 			return nil, err
 		}
 	}
-	return own, nil
+	return own, noteBegun(tx, random, own)
 }
 
 // stackOfEvent returns the stack whose service an event changes, or whose network it removes; otherwise "".

@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -14,4 +15,19 @@ func Explain(d *skepv1.DeploymentSummary) string {
 		text = broken + ". Cause: " + text
 	}
 	return strings.TrimSpace(text + "\n" + RollbackText(d))
+}
+
+// WayBackText returns a way back as lines for a terminal, or "" for nil. Only the commands are indented.
+func WayBackText(w *skepv1.WayBack) string {
+	if w == nil {
+		return ""
+	}
+	lines := append([]string{w.GetText()}, w.GetNotes()...)
+	for i, step := range w.GetSteps() {
+		lines = append(lines, fmt.Sprintf("%d. %s", i+1, step.GetTitle()))
+		for _, command := range step.GetCommands() {
+			lines = append(lines, "     "+command)
+		}
+	}
+	return strings.Join(lines, "\n")
 }

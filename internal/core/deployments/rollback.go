@@ -45,6 +45,9 @@ func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) 
 			return "", err
 		}
 	}
+	if err := r.noteUndone(tx, random); err != nil {
+		return "", err
+	}
 	run.Id, run.Started = id, timestamppb.New(tx.Now())
 	Fail(tx, run, "") // which only ends it
 	if err := keepResult(tx, random, run); err != nil {

@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -124,7 +125,9 @@ func putSummaryInto(tx *store.Tx, random io.Reader, list []*skepv1.DeploymentSum
 		at := expendable(list)
 		list = slices.Delete(list, at, at+1)
 	}
-	return Histories().Put(tx, random, d.GetStack(), &skepv1.DeploymentHistory{Summaries: list})
+	h := cmp.Or(Histories().Get(tx.Snapshot(), d.GetStack()), new(skepv1.DeploymentHistory))
+	h.Summaries = list
+	return Histories().Put(tx, random, d.GetStack(), h)
 }
 
 // expendable returns the index of the oldest summary that is neither being deployed nor the last success.
@@ -157,6 +160,9 @@ func fit(d *skepv1.DeploymentSummary) {
 	}
 	for excess() > 0 && len(d.GetBroken()) > 1 {
 		d.Broken = d.GetBroken()[:len(d.GetBroken())-1]
+	}
+	for excess() > 0 && len(d.GetBackups()) > 1 {
+		d.Backups = d.GetBackups()[:len(d.GetBackups())-1]
 	}
 	for _, text := range []*string{&d.Message, &d.Error} {
 		*text = shorten(*text, len(*text)-excess())

@@ -106,6 +106,7 @@ func ownSummary(tx *store.Tx, random io.Reader, stack, id, who string) (*skepv1.
 func reopen(d *skepv1.DeploymentSummary, state State) {
 	d.State, d.Ended, d.Error, d.RolledBack, d.Kept = state, nil, "", nil, nil
 	d.Broken, d.Advice, d.UndoneBy, d.UndoneService, d.Cause, d.Regression = nil, "", "", "", "", nil
+	d.Backups, d.SkippedBackup = nil, false
 }
 
 // AddWarnings records the warnings of a deployment, unless the summary has as many. Notes do not count.

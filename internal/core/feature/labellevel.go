@@ -16,7 +16,7 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
-	case key == volumespec.BackupLabel+".include", key == volumespec.BackupLabel+".exclude":
+	case key == volumespec.BackupLabel+".include", key == volumespec.BackupLabel+".exclude", key == volumespec.BeforeDeployLabel:
 		return LevelRecovery
 	case key == secretenv.Label:
 		return LevelSafeguards

@@ -196,6 +196,8 @@ func Levels() []LevelSpec {
 			"skep.v1.StackVariables.previous", "skep.v1.SetVariablesRequest.restore",
 			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
 			"skep.v1.GitRecord.left", "skep.v1.ControlGitRequest.dismiss_left",
+			"skep.v1.DeploymentOptions.skip_backup", "skep.v1.ControlGitRequest.skip_backup", "skep.v1.GitRecord.skip_backup_sync",
+			"skep.v1.DeploymentHistory.data_changes", "skep.v1.DeploymentHistory.reruns",
 		}},
 	}
 }

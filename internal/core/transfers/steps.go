@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/adopted"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -163,6 +164,9 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 		return err
 	}
 	if err := cmp.Or(updateStandbys(tx, random, t), recoveries.MarkRestored(tx, random, t, slices.Concat(Names(t), Paths(t)))); err != nil {
+		return err
+	}
+	if err := deployments.NoteRestore(tx, random, t); err != nil {
 		return err
 	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()

@@ -71,6 +71,8 @@ type Options struct {
 	Unattended bool
 	// Force makes an unattended deployment begin even if an image is unavailable, or a job of the stack is running.
 	Force bool
+	// SkipBackup makes no backup for the label skep.backup.before-deploy.
+	SkipBackup bool
 	// Checkout is the root directory of a git job's checkout, in which every file is tracked. It is empty outside the job.
 	Checkout string
 	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.

@@ -62,7 +62,7 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(0, p.o.Timeout)}
-	req.ProtectJobs = p.isCautious()
+	req.ProtectJobs, req.SkipBackup = p.isCautious(), p.o.SkipBackup
 	if p.recordsMessage {
 		req.Message = p.o.Message
 	}

@@ -107,6 +107,7 @@ func (a *API) startDeployment(
 		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From, ProtectJobs: body.ProtectJobs, SummaryId: body.SummaryID,
 		Options: &skepv1.DeploymentOptions{
 			Prune: body.Prune, Keep: body.Keep, Overwrite: body.Overwrite, Timeout: durationpb.New(body.Timeout), Message: body.Message,
+			SkipBackup: body.SkipBackup,
 		},
 	}
 	names, err := checkDeployment(req.GetStack(), body)

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -121,9 +122,8 @@ func (h *History) planRollback(
 		all := append(notes[step.GetName()], step.GetNote())
 		step.Note = strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 	}
-	return &plannedRollback{
-		Plan: plan, request: req, options: options, trial: trial, details: &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept},
-	}, nil
+	details := &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept, WayBack: rollback.WayBackFor(s, req, plan, time.Now())}
+	return &plannedRollback{Plan: plan, request: req, options: options, trial: trial, details: details}, nil
 }
 
 // apply writes the services of a rollback and its record.

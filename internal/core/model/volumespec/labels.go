@@ -18,6 +18,8 @@ const (
 	BackupBeforeLabel = BackupLabel + ".before"
 	BackupAfterLabel  = BackupLabel + ".after"
 	BackupTestLabel   = BackupLabel + ".test"
+	// BeforeDeployLabel, if "true", has a deployment back the service up before a migration, or a change of its image.
+	BeforeDeployLabel = BackupLabel + ".before-deploy"
 	// CSILabel declares that a service is a CSI driver.
 	CSILabel = "skep.csi"
 )
