@@ -161,7 +161,7 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 	var freed uint64
 	holders := layerHolders(all)
 	for _, n := range unused {
-		if kept[n.ID] {
+		if kept[n.ID] || s.isUsedByTag(ctx, n) {
 			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "image not pruned: a service of the swarm needs it, and no registry has it",
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(append(n.tags, n.digests...), ", ")))
 			continue

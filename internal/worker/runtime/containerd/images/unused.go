@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +117,19 @@ func (s *Store) isNeeded(ctx context.Context, n *namedImage) bool {
 		unneeded, _ := s.unreferenced(ctx, []*namedImage{n}) // none after an error
 		return len(unneeded) == 0
 	}
-	return s.keeps(ctx, []*namedImage{n})[n.ID]
+	return s.keeps(ctx, []*namedImage{n})[n.ID] || s.isUsedByTag(ctx, n)
+}
+
+// isUsedByTag reports whether the swarm is known to name a tag of an image that cannot be pulled again.
+func (s *Store) isUsedByTag(ctx context.Context, n *namedImage) bool {
+	s.mu.Lock()
+	ask := s.referenced
+	s.mu.Unlock()
+	if ask == nil || len(n.tags) == 0 || s.pulled(ctx, n) {
+		return false
+	}
+	referenced, _ := ask(ctx, n.tags) // after an error, keeps decides
+	return slices.ContainsFunc(n.tags, func(tag string) bool { return slices.Contains(referenced, tag) })
 }
 
 // pulled reports whether an image came from a registry and so can be pulled again. A loaded or committed image
