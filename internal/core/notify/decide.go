@@ -193,10 +193,11 @@ func limitsOthers(a *skepv1.Announcement, now time.Time) bool {
 	return a.GetAnnouncedAt() != nil && now.Sub(a.GetAnnouncedAt().AsTime()).Abs() < repeatInterval
 }
 
-// isRepeat reports whether an event with the same code and subject has been announced within repeatInterval.
+// isRepeat reports whether an event of the same type and subject has been announced within repeatInterval.
 func isRepeat(r *skepv1.NotifyRecord, event *skepv1.Announcement, now time.Time) bool {
 	for _, a := range r.GetOpen() {
-		if a.GetCode() == event.GetCode() && a.GetSubject() == event.GetSubject() && limitsOthers(a, now) {
+		isSameType := a.GetCode() == event.GetCode() || isMemoryKill(a) && isMemoryKill(event)
+		if isSameType && a.GetSubject() == event.GetSubject() && limitsOthers(a, now) {
 			return true
 		}
 	}

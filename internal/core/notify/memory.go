@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -14,6 +15,10 @@ import (
 
 // nodeMemoryCode is the code of a kill because a node ran out of memory. One at a task's limit has that of its note.
 const nodeMemoryCode = "node-out-of-memory"
+
+func isMemoryKill(a *skepv1.Announcement) bool {
+	return a.GetCode() == nodeMemoryCode || a.GetCode() == problemcode.TaskOutOfMemory
+}
 
 // MemoryKills returns a finding for the last kill of each service's tasks for lack of memory, with each cause.
 // The snapshot is as for Findings.

@@ -26,7 +26,7 @@ func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 		{0, "web", false, true},
 		{1, "web", false, false},
 		{2, "db", false, true},
-		{3, "web", true, true},
+		{3, "web", true, false},
 		{59, "web", false, false},
 		{61, "web", false, true},
 		{62, "web", true, false},
