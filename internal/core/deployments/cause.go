@@ -23,6 +23,8 @@ const maxCause = 250
 // quoted matches what an error may quote of a user's files.
 var quoted = regexp.MustCompile("\"[^\"]*(\"|$)|\\B'[^']*('|$)|`[^`]*(`|$)")
 
+var composeKey = regexp.MustCompile(`\bservices\.[\w.-]+`)
+
 // NoteCause adds to the summary of a failed deployment why the first of its services has failed. run may be nil.
 func NoteCause(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) {
 	if !IsFailure(d.GetState()) || !s.Allows(feature.LevelRecovery) {
@@ -69,6 +71,8 @@ func Cause(d *skepv1.DeploymentSummary) string {
 			return ""
 		}
 		return shorten("the image of service "+key+" could not be built", maxCause)
+	case strings.HasPrefix(first, "read compose file"): // the parser shows values without quotes
+		return strings.TrimSuffix("the compose files are not valid at "+composeKey.FindString(first), " at ")
 	case state == TimedOut:
 		return "its services were not ready in time"
 	case state != Refused && state != Held && state != Stopped && state != Interrupted:

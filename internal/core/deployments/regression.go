@@ -25,7 +25,7 @@ const (
 // not begin again.
 func WatchedUntil(d *skepv1.DeploymentSummary) time.Time {
 	switch {
-	case d.GetState() != Deployed || d.GetRevision() == 0 || d.GetJoined():
+	case d.GetState() != Deployed || d.GetRevision() == 0 || d.GetJoined() || d.GetRollback() != nil:
 		return time.Time{}
 	case d.GetRegression() != nil:
 		return d.GetRegression().GetLastAt().AsTime().Add(QuietPeriod)

@@ -36,6 +36,7 @@ func TestCauseQuotesNothing(t *testing.T) {
 		error, want string
 	}{
 		{deployments.BuildFailed, "services.web.build: RUN echo hunter2 failed", "the image of service web could not be built"},
+		{deployments.Refused, "read compose file: services.web.volumes: invalid spec: hunter2", "the compose files are not valid at services.web.volumes"},
 		{deployments.Failed, "service web: exit 1: hunter2", ""},
 		{deployments.Refused, "services.web.ports: \"hunter2\" is not the service's port. Next", "services.web.ports: … is not the service's port"},
 		{deployments.Refused, "cannot unmarshal `hunter2` or 'hunter2", "cannot unmarshal … or …"},

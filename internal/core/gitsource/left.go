@@ -37,9 +37,10 @@ func storedLeft(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.LeftServices {
 	return left
 }
 
-// MigrateLeft stores the list of a record, before the next status replaces those notes.
+// MigrateLeft stores the list of a record, before the next status replaces those notes. A failed commit may lack them.
 func MigrateLeft(s *store.Snapshot, r *skepv1.GitRecord) {
-	if s.Allows(feature.LevelRecovery) {
+	state := r.GetStatus().GetState()
+	if s.Allows(feature.LevelRecovery) && (state == skepv1.GitStatus_DEPLOYED || state == skepv1.GitStatus_NONE) {
 		r.Left = storedLeft(s, r)
 	}
 }

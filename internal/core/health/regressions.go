@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
@@ -83,7 +84,8 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 	for _, v := range e.services {
 		for _, f := range e.failingRoutes(v.record) {
 			since := timeOf(f.GetSince())
-			if since.After(timeOf(d.GetStarted())) && !e.siblingWasDown(v, since) && !e.isDeployedAgainBy(d, since) {
+			isOfRelease := since.After(timeOf(d.GetStarted())) && !e.isDeployedAgainBy(d, since)
+			if isOfRelease && e.lasted(since, Grace) && !e.siblingWasDown(v, since) && !e.nodeHasFailed(since) {
 				return &skepv1.Regression{
 					Services: []string{v.GetName()}, OfRoute: true, Text: e.failingText(f), FirstAt: f.GetSince(), LastAt: stamp(e.now),
 				}
@@ -91,6 +93,20 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 		}
 	}
 	return nil
+}
+
+// nodeHasFailed reports whether a node has ended a task of the services around a time, or is not ready while it has one.
+func (e *evaluation) nodeHasFailed(at time.Time) bool {
+	for _, v := range e.services {
+		for t := range e.State.TasksByService(v.GetId()) {
+			node := e.State.Node(t.GetNodeId())
+			isCutOff := wanted(t) && node != nil && node.GetStatus().GetState() != api.NodeStatus_READY
+			if isCutOff || e.nodeExplains(t) && model.StatusTime(t).After(at.Add(-outageLag)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // isDeployedAgainBy reports whether a later deployment had begun to change the stack by some time.

@@ -7,23 +7,17 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// Successors returns the indexes of those sets of labels that have a route of some other labels. It returns none unless
-// they have all of its routes together.
-func Successors(labels map[string]string, candidates []map[string]string) (indexes []int) {
-	old, _ := Parse(labels) // invalid labels have no routes
-	for _, route := range old.Routes {
-		at := slices.IndexFunc(candidates, func(other map[string]string) bool {
-			spec, _ := Parse(other)
-			return slices.ContainsFunc(spec.Routes, func(r *skepv1.Route) bool { return Address(r) == Address(route) })
-		})
-		if at < 0 {
-			return nil
-		}
-		if !slices.Contains(indexes, at) {
-			indexes = append(indexes, at)
+// AreTaken reports whether some labels have routes, and other sets of labels together have all of them.
+func AreTaken(labels map[string]string, others []map[string]string) bool {
+	var taken []string
+	for _, other := range others {
+		spec, _ := Parse(other) // invalid labels have no routes
+		for _, r := range spec.Routes {
+			taken = append(taken, Address(r))
 		}
 	}
-	return indexes
+	own, _ := Parse(labels)
+	return len(own.Routes) > 0 && !slices.ContainsFunc(own.Routes, func(r *skepv1.Route) bool { return !slices.Contains(taken, Address(r)) })
 }
 
 // DeleteLabels deletes the labels for the router.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -57,7 +58,7 @@ func Labeled(service *api.Service) bool {
 //
 // Admission keeps two services from claiming the same route, but labels may be older than the router, and an automatic
 // rollback is not admitted. A deployment also gives a route to one service before it takes it from another. Then a service
-// that was rolled back yields, next one whose last update has changed its routes, and otherwise the younger one.
+// that was rolled back yields, and otherwise the one that got its routes last.
 func Sites(s *store.Snapshot) []Site {
 	if s.Scoped() {
 		return SitesOf(s, slices.DeleteFunc(labeled(s), func(v *api.Service) bool { return !s.Sees(v) })...)
@@ -140,20 +141,24 @@ func sharing(s *store.Snapshot, hosts []string) ([]*api.Service, []string) {
 // byPrecedence sorts services in place, and returns them.
 func byPrecedence(list []*api.Service) []*api.Service {
 	rank := func(v *api.Service) int {
-		label := func(spec *api.ServiceSpec) string { return spec.GetAnnotations().GetLabels()[Label] }
-		switch {
-		case rollout.ShowsRollback(v):
-			return 2
-		case v.GetPreviousSpec() != nil && label(v.GetPreviousSpec()) != label(v.GetSpec()):
+		if rollout.ShowsRollback(v) {
 			return 1
 		}
 		return 0
 	}
 	slices.SortFunc(list, func(a, b *api.Service) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime()),
-			cmp.Compare(a.GetId(), b.GetId()))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), routedSince(a).Compare(routedSince(b)), cmp.Compare(a.GetId(), b.GetId()))
 	})
 	return list
+}
+
+// routedSince returns about when a service got its routes: with its last update, or else with its creation.
+func routedSince(v *api.Service) time.Time {
+	label := func(spec *api.ServiceSpec) string { return spec.GetAnnotations().GetLabels()[Label] }
+	if v.GetPreviousSpec() != nil && label(v.GetPreviousSpec()) != label(v.GetSpec()) {
+		return v.GetMeta().GetUpdatedAt().AsTime()
+	}
+	return v.GetMeta().GetCreatedAt().AsTime()
 }
 
 // evaluation hands out hosts and paths to services, first come, first served.

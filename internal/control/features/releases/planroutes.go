@@ -22,7 +22,7 @@ func (t *stackTrial) takeRoutes() error {
 	}
 	for s := range t.before.ServicesOfStack(t.stack) {
 		name := model.NameOf(s)
-		if t.asks(name) || slices.Contains(t.inactive, name) || len(routes.Successors(s.GetSpec().GetAnnotations().GetLabels(), asked)) == 0 {
+		if t.asks(name) || slices.Contains(t.inactive, name) || !routes.AreTaken(s.GetSpec().GetAnnotations().GetLabels(), asked) {
 			continue
 		}
 		spec := model.Clone(s.GetSpec())
