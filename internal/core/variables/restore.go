@@ -44,6 +44,9 @@ func RestoreCommand(s *store.Snapshot, former *api.Secret) string {
 	return ""
 }
 
+// ToRestore returns the stored variables whose previous values would give a secret its former value again.
+func ToRestore(s *store.Snapshot, former *api.Secret) []string { return originOf(s, former).changed() }
+
 // Fills reports whether the secret of a former value gets its value from a variable, with each deployment.
 func Fills(s *store.Snapshot, former *api.Secret) bool { return originOf(s, former).label != "" }
 

@@ -48,7 +48,7 @@ func deploymentBadge(d *skepv1.DeploymentSummary) span {
 		state = Changing
 	case deployments.IsFailure(d.GetState()):
 		state = Down
-	case d.GetState() == deployments.Held:
+	case d.GetState() == deployments.Held, d.GetRegression() != nil && d.GetUndoneBy() == "":
 		state = Warning
 	case d.GetState() == deployments.Deployed && d.GetUndoneBy() == "":
 		state = OK
@@ -117,7 +117,9 @@ func (v *view) deploymentNotice(stack string) []notice {
 		if list[at].GetState() == deployments.Deploying && deployments.Of(v.s, stack) == nil {
 			n.Title = "Deployment is waiting for its rollouts"
 		}
-		n.Toolbar = toolbar{linkButton("View deployment", deploymentAddress(stack, list[at].GetId()))}
+		n.Lines = append(n.Lines, v.cancelLines(list[at])...)
+		n.Toolbar = v.besideMain(append(toolbar{linkButton("View deployment", deploymentAddress(stack, list[at].GetId()))},
+			v.cancelButtons(list[at])...))
 	}
 	if d := deployments.Of(v.s, stack); d != nil && d.Error == "" {
 		n.Lines = append(n.Lines, progressLines(d)...)
@@ -148,29 +150,73 @@ func deploymentPage(v *view) []section {
 		e := empty{Title: "Stack " + stack + " has no such deployment", Hint: cell{text(hint), backToStack(stack)}}
 		return []section{{ID: "missing", Blocks: []block{e.block("not-found")}}}
 	}
-	head := v.deploymentSummary(d).section()
+	s := v.situationOf(stack)
+	head := s.deploymentSummary(d).section()
 	head.Title, head.More = deploymentTitle(d), backToStack(stack)
-	return []section{head, notices("outcome", slices.Concat(v.outcomeNotice(d), warningsNotice(d))...), v.deploymentLogCard(d)}
+	problems := v.problemsOf(func(p *skepv1.Problem) bool {
+		_, id := v.deploymentOf(p)
+		isInOutcome := id == d.GetId() && d.GetState() != deployments.Deployed
+		return !isInOutcome && slices.Contains(s.problems, p)
+	})
+	problems.Title = "Problems of the stack"
+	outcome := slices.Concat(v.progressNotice(d), v.outcomeNotice(d), v.regressionNotice(d), v.variablesNotice(stack))
+	return []section{head, notices("outcome", outcome...), problems, notices("warnings", warningsNotice(d)...), v.deploymentLogCard(d)}
+}
+
+// isPageOf reports whether the page is that of the deployment with an ID.
+func (v *view) isPageOf(id string) bool {
+	return v.page.ID == "deployment" && deployments.Select(deployments.Summaries(v.s, v.name()), v.query.Get("id")).GetId() == id
 }
 
 func backToStack(stack string) span {
 	return link("Back to the stack", address("stack", "name", stack))
 }
 
-func (v *view) deploymentSummary(d *skepv1.DeploymentSummary) summary {
+func (s situation) deploymentSummary(d *skepv1.DeploymentSummary) summary {
 	head := summary{Status: cell{deploymentBadge(d)}}
+	if head.Status[0].State == OK && len(s.problems) > 0 {
+		head.Status = cell{badge(Warning, head.Status[0].Text+", but the stack has problems")}
+	}
 	if c := d.GetCommit(); c != nil {
-		head.Facts.add("Commit", span{Kind: "code", Text: gitsource.ShortID(c), Title: c.GetId()})
+		head.Facts.add("Commit", s.commitLink(s.stack, c))
 		head.Facts.add("Author", text(c.GetAuthor()))
 	}
 	head.Facts.add("By", text(deployments.By(d)))
 	head.Facts.add("Started", whenStamp(d.GetStarted()))
-	head.Facts.add("Took", v.duration(d))
+	head.Facts.add("Took", s.duration(d))
 	head.Facts.add("Revision", revisionNumber(d))
-	if status := gitsource.Records().Get(v.s, d.GetStack()).GetStatus(); status.GetSummaryId() == d.GetId() {
-		head.Toolbar = v.commitButtons(d.GetStack(), "")
+	others := s.cancelButtons(d)
+	switch isLastCommit := s.git.GetStatus().GetSummaryId() == d.GetId(); {
+	case s.git.GetPaused(), isLastCommit && s.git.GetStatus().GetError() != "" && !deployments.IsOpen(d):
+		others = append(others, s.gitButtons()...)
+	case s.git != nil:
+		others = append(others, s.button("pausegit", "stack", s.stack))
 	}
+	head.Toolbar = s.lead(s.deploymentStep(d), others)
 	return head
+}
+
+// progressNotice says what a running deployment waits for, or why it cannot be canceled.
+func (v *view) progressNotice(d *skepv1.DeploymentSummary) []notice {
+	if !deployments.IsOpen(d) {
+		return nil
+	}
+	n := notice{State: Changing, Title: "Deployment in progress", Lines: v.cancelLines(d)}
+	if len(n.Lines) == 0 {
+		n.Lines = progressLines(deployments.Of(v.s, d.GetStack()))
+	}
+	return []notice{n}
+}
+
+// regressionNotice says what has failed soon after a deployment. While that lasts, it is among the problems.
+func (v *view) regressionNotice(d *skepv1.DeploymentSummary) []notice {
+	r := d.GetRegression()
+	if r == nil || deployments.IsRegressed(v.s, d, v.now) {
+		return nil
+	}
+	return []notice{{State: Warning, Title: "The release was unstable", Lines: []cell{
+		prose(capitalized(r.GetText())), {text("From "), whenStamp(r.GetFirstAt()), text(" to about "), whenStamp(r.GetLastAt())},
+	}}}
 }
 
 // outcomeNotice says why a deployment has not succeeded, what has become of its services, and what the stack runs

@@ -3,16 +3,13 @@ package ui
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -41,7 +38,7 @@ func (v *view) addGitFacts(head *summary, stack string) {
 		return
 	}
 	status := info.GetStatus()
-	head.Facts.add("Runs", text(cmp.Or(info.GetRunning(), "no commit yet")))
+	head.Facts.add("Runs", v.withCommitLink(stack, text(cmp.Or(info.GetRunning(), "no commit yet")))...)
 	head.Facts.add("Branch", text(cmp.Or(info.GetSource().GetBranch(), "default")+" of "+info.GetSource().GetUrl()))
 	head.Facts.add("Git", v.gitState(info)...)
 	if deployments.SummaryOf(v.s, stack, status.GetSummaryId()) != nil { // which has the warnings
@@ -84,38 +81,56 @@ func (v *view) gitBadges(stack string) []span {
 	return nil
 }
 
-// commitButtons returns the action for a commit that has failed or is held, if a stack has one. place is that of
-// span.as.
-func (v *view) commitButtons(stack, place string) toolbar {
-	switch status := gitsource.Records().Get(v.s, stack).GetStatus(); {
-	case status.GetState() == skepv1.GitStatus_HELD:
-		return toolbar{v.button("accept", "stack", stack).as("Accept", place)}
-	case status.GetError() == "" || status.GetState() == skepv1.GitStatus_DEPLOYING:
-		return nil
-	case lifecycle.NodeRanOutOfMemory(status.GetError()): // the commit is not to blame
-	case deployments.BrokenText(deployments.SummaryOf(v.s, stack, status.GetSummaryId())) != "":
-		if advice := rollback.Advise(v.s, rollback.Request{Stack: stack}); advice.Revision != 0 { // trying the commit again would not help
-			form := []string{"stack", stack, "revision", strconv.FormatUint(advice.Revision, 10)}
-			if advice.Secrets {
-				form = append(form, secretsField, "on")
-			}
-			return toolbar{v.button("stackback", form...).as("Roll back", cmp.Or(place, "commit"))}
-		}
+// hasFailedCommit reports whether the last commit of a connection, which may be nil, has failed or waits.
+func hasFailedCommit(r *skepv1.GitRecord) bool {
+	state := r.GetStatus().GetState()
+	return r.GetStatus().GetError() != "" && state != skepv1.GitStatus_DEPLOYING && state != skepv1.GitStatus_HELD
+}
+
+// syncButton deploys the newest commit of a branch.
+func (v *view) syncButton(r *skepv1.GitRecord) span {
+	b := v.button("sync", "stack", r.GetSource().GetStack())
+	if hasFailedCommit(r) {
+		return b.as("Retry", "")
 	}
-	return toolbar{v.button("sync", "stack", stack).as("Retry", place)}
+	return b
 }
 
 // gitButtons returns the actions of a stack that follows a branch, and nil for any other.
-func (v *view) gitButtons(stack string) toolbar {
-	r := gitsource.Records().Get(v.s, stack)
-	if r == nil {
+func (s situation) gitButtons() toolbar {
+	switch {
+	case s.git == nil:
 		return nil
+	case s.git.GetPaused():
+		return toolbar{s.button("resumegit", "stack", s.stack)}
 	}
-	list := v.commitButtons(stack, "")
-	if len(list) == 0 || r.GetStatus().GetState() == skepv1.GitStatus_HELD { // a newer commit may fix that one
-		list = append(toolbar{v.button("sync", "stack", stack)}, list...)
+	list := toolbar{s.syncButton(s.git)}
+	if s.isHeadWithdrawn() {
+		list[0] = list[0].styled(normal)
 	}
-	return list
+	if s.git.GetStatus().GetState() == skepv1.GitStatus_HELD {
+		list = append(list, s.button("accept", "stack", s.stack))
+	}
+	return append(list, s.button("pausegit", "stack", s.stack))
+}
+
+// commitLink links the short ID of a stack's commit to its forge, if that is known.
+func (v *view) commitLink(stack string, c *skepv1.GitCommit) span {
+	if href := gitsource.CommitURL(gitsource.Records().Get(v.s, stack).GetSource(), c.GetId()); href != "" {
+		return span{Kind: "external", Text: gitsource.ShortID(c), Href: href}
+	}
+	return span{Kind: "code", Text: gitsource.ShortID(c), Title: c.GetId()}
+}
+
+// withCommitLink links the beginning of a text, if that is a commit which the stack's job has deployed.
+func (v *view) withCommitLink(stack string, message span) cell {
+	id, rest, _ := strings.Cut(message.Text, " ")
+	c := deployments.Select(deployments.Summaries(v.s, stack), id).GetCommit()
+	if c == nil || gitsource.ShortID(c) != id {
+		return cell{message}
+	}
+	message.Text = " " + rest
+	return cell{v.commitLink(stack, c), message}
 }
 
 // checkNotice says that a requested check of a stack's branch has not been completed.
@@ -127,26 +142,41 @@ func (v *view) checkNotice(stack string) []notice {
 	return []notice{{State: Changing, Title: "Checking the branch", Lines: []cell{{text("A deployment appears here when it starts.")}}}}
 }
 
-// deploymentButtons returns the link to the deployment that a problem is about, and the action for its commit.
+// deploymentButtons returns the link to the deployment that a problem is about, and the next step for its stack.
 func (v *view) deploymentButtons(p *skepv1.Problem) (list toolbar) {
-	if len(p.GetNames()) != 1 {
+	if p.GetCode() == problemcode.GitServiceLeft {
+		return v.leftButtons(p)
+	}
+	stack, id := v.deploymentOf(p)
+	if stack == "" {
 		return nil
 	}
-	stack, id := p.GetNames()[0], ""
+	if deployments.SummaryOf(v.s, stack, id) != nil && !v.isPageOf(id) {
+		list = toolbar{linkButton("View deployment", deploymentAddress(stack, id))}
+	}
+	if step, exists := v.situationOf(stack).nextStep(); exists {
+		list = append(list, step.as(step.Button.Label, p.GetCode()))
+	}
+	return list
+}
+
+// deploymentOf returns the stack whose deployments a problem is about, and the ID of the summary. Each may be "".
+func (v *view) deploymentOf(p *skepv1.Problem) (stack, id string) {
+	if p.GetDeploymentId() != "" || len(p.GetNames()) != 1 {
+		return p.GetStack(), p.GetDeploymentId()
+	}
 	switch p.GetCode() {
 	case problemcode.GitCommitFailed, problemcode.GitCommitHeld, problemcode.GitCommitOverdue:
-		stack = strings.TrimPrefix(stack, model.GitJobPrefix)
-		id, list = gitsource.Records().Get(v.s, stack).GetStatus().GetSummaryId(), v.commitButtons(stack, "problem")
+		stack = strings.TrimPrefix(p.GetNames()[0], model.GitJobPrefix)
+		id = gitsource.Records().Get(v.s, stack).GetStatus().GetSummaryId()
 	case problemcode.DeploymentFailed:
+		stack = p.GetNames()[0]
 		all := v.summaries(stack)
 		if at := slices.IndexFunc(all, func(d *skepv1.DeploymentSummary) bool { return d.GetDeploymentId() != "" }); at >= 0 {
 			id = all[at].GetId()
 		}
 	}
-	if id == "" || deployments.SummaryOf(v.s, stack, id) == nil {
-		return list
-	}
-	return append(toolbar{linkButton("View deployment", deploymentAddress(stack, id))}, list...)
+	return stack, id
 }
 
 // withoutError describes the problem of a failed deployment to a user who may not read its error. It is "" otherwise.

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -39,9 +40,9 @@ func (c *caller) gitPlan(ctx context.Context, form url.Values, title string) (*s
 	case err != nil:
 		return nil, p, err
 	case info == nil:
-		return nil, p, model.Errorf(model.NotFound, "stack %s does not follow a branch: an admin can connect it with `skep git add`", stack)
+		return nil, p, errNoBranch(stack)
 	case info.GetPaused():
-		return nil, p, model.Errorf(model.Precondition, "stack %s is paused: run `skep git resume %[1]s` first", stack)
+		return nil, p, model.Errorf(model.Precondition, "stack %s is paused: select Resume git on its page first", stack)
 	case info.GetJobError() != "":
 		return nil, p, model.Errorf(model.Precondition, "stack %s does not follow its branch: %s", stack, info.GetJobError())
 	}
@@ -110,6 +111,47 @@ func planAccept(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		return c.controlGit(ctx, p, &skepv1.ControlGitRequest{Stack: stack, Accept: true, HeldCommit: commit.GetId()})
 	}
 	return p, nil
+}
+
+// planPauseGit stops the checks of a stack's branch.
+func planPauseGit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	return c.planGitAction(ctx, form.Get("stack"), skepv1.ControlGitRequest_PAUSE, "pause", planfmt.Line{
+		Text: "deploy no new commit until the connection is resumed", More: []string{"a deployment that has begun continues"},
+	})
+}
+
+// planResumeGit starts them again.
+func planResumeGit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	return c.planGitAction(ctx, form.Get("stack"), skepv1.ControlGitRequest_RESUME, "resume", planfmt.Line{
+		Text: "follow the branch again", More: []string{"a new commit is deployed, and replaces rollbacks and changes by hand"},
+	})
+}
+
+func (c *caller) planGitAction(
+	ctx context.Context, stack string, action skepv1.ControlGitRequest_Action, verb string, step planfmt.Line,
+) (*plan, error) {
+	p := &plan{Title: capitalized(verb) + " the git connection of " + stack, Back: address("stack", "name", stack), Verb: capitalized(verb)}
+	info, err := c.connection(ctx, stack)
+	if info == nil {
+		return p, cmp.Or(err, errNoBranch(stack))
+	}
+	p.Notes, p.Command = []cell{{text(capitalized(gitsource.Follows(info.GetSource())) + ".")}}, "skep git "+verb+" "+stack
+	if info.GetPaused() != (action == skepv1.ControlGitRequest_PAUSE) {
+		p.Lines, p.Apply = []planfmt.Line{step}, c.setGit(&skepv1.ControlGitRequest{Stack: stack, Action: action})
+	}
+	return p, nil
+}
+
+// setGit returns the function that sends a request for which the git job starts no deployment.
+func (c *caller) setGit(req *skepv1.ControlGitRequest) func(context.Context) (string, error) {
+	return func(ctx context.Context) (string, error) {
+		_, err := c.skep.ControlGit(ctx, req)
+		return "", err
+	}
+}
+
+func errNoBranch(stack string) error {
+	return model.Errorf(model.NotFound, "stack %s does not follow a branch: an admin can connect it with `skep git add`", stack)
 }
 
 // controlGit sends a request to a stack's git job, and points p.Back to the deployment that follows. If the job starts

@@ -7,19 +7,22 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// addLikelyCause adds the change behind a problem, and the button that undoes it. Services and stacks number their
-// revisions separately, so a stack's page names none of the service's.
-func (v *view) addLikelyCause(p *problem, c *skepv1.ProblemChange) {
-	revisions := history.Of(v.s, v.serviceNamed(c.GetService()).GetId())
+// likelyCause describes the change behind a problem. Services and stacks number their revisions separately, so the
+// pages of a stack name none of the service's.
+func (v *view) likelyCause(c *skepv1.ProblemChange) cell {
+	service := v.serviceNamed(c.GetService())
+	revisions := history.Of(v.s, service.GetId())
 	message, changes := numbered(revisions, c.GetRevision()).Message, strings.Join(c.GetChanges(), "; ")
 	l := cell{text("Likely cause: ")}
 	switch {
 	case message != "":
-		l, changes = append(l, strong(message), text(" in ")), withoutDigests(changes, "new image")
-	case v.page.ID == "stack":
+		commit := v.withCommitLink(stackname.FromLabel(service.GetSpec().GetAnnotations()), strong(message))
+		l, changes = slices.Concat(l, commit, cell{text(" in ")}), withoutDigests(changes, "new image")
+	case v.page.Parent == "stacks":
 		l = append(l, text("a change of "))
 	default:
 		l = append(l, text("revision "+strconv.FormatUint(c.GetRevision(), 10)+" of "))
@@ -28,19 +31,7 @@ func (v *view) addLikelyCause(p *problem, c *skepv1.ProblemChange) {
 	if c.GetWho() != "" {
 		l = append(l, text(", by "+authorName(c.GetWho())))
 	}
-	p.Lines = append(p.Lines, append(l, text(", "), ago(c.GetTime().AsTime()), text(": "+planfmt.ShortDigests(changes))))
-	if c.GetRollbackTo() == 0 {
-		return
-	}
-	to := strconv.FormatUint(c.GetRollbackTo(), 10)
-	form, label := []string{"service", c.GetService(), "revision", to}, "Roll back to revision "+to
-	if c.GetRollbackSecrets() {
-		form = append(form, secretsField, "on")
-	}
-	if v.page.ID == "stack" {
-		label = "Roll back " + c.GetService()
-	}
-	p.Toolbar = append(p.Toolbar, v.button("back", form...).as(label, "problem"))
+	return append(l, text(", "), ago(c.GetTime().AsTime()), text(": "+planfmt.ShortDigests(changes)))
 }
 
 // numbered returns the revision with a number, or the zero value.

@@ -169,9 +169,14 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 		out.Lines = append(out.Lines, sinceLine(p.GetSince().AsTime()))
 	}
 	out.Toolbar = v.deploymentButtons(p)
-	isOfDeployment := len(out.Toolbar) > 0
+	stack, _ := v.deploymentOf(p)
+	isOfDeployment := stack != "" || len(out.Toolbar) > 0
 	if c != nil {
-		v.addLikelyCause(&out, c)
+		out.Lines = append(out.Lines, v.likelyCause(c))
+	}
+	if c.GetRollbackTo() != 0 && stack == "" { // otherwise it has the step for the whole stack
+		back := v.returnButton("service", adviceOf(c))
+		out.Toolbar = append(out.Toolbar, back.as(back.Button.Label, "problem"))
 	}
 	nodes := v.nodesOf(p)
 	if len(nodes) == 1 && v.page.ID != "node" {
@@ -193,6 +198,7 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 			}
 		}
 	}
+	out.Toolbar = v.besideMain(out.Toolbar)
 	return out
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -17,6 +18,9 @@ func (v *view) releaseNotices(services stack) (list []notice) {
 	for _, o := range services {
 		for _, n := range v.updateNotice(v.s.Service(o.GetId())) {
 			n.Title = o.GetName() + ": " + n.Title
+			if v.main.Kind != "" {
+				n.Toolbar = v.besideMain(n.Toolbar)
+			}
 			list = append(list, n)
 		}
 	}
@@ -71,7 +75,13 @@ func (v *view) updateNotice(s *api.Service) []notice {
 	}
 	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(r.GetStarted().AsTime()), text(".")})
 	for _, a := range actions {
-		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
+		b := v.button(a, "service", name)
+		if a == "undo" {
+			if advice := rollback.Advise(v.s, rollback.Request{Service: s}); advice.Revision != 0 {
+				b = b.as(v.returnLabel("service", advice), "")
+			}
+		}
+		n.Toolbar = append(n.Toolbar, b)
 	}
 	return []notice{n}
 }

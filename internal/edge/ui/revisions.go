@@ -10,8 +10,10 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -117,6 +119,14 @@ func authorName(who string) string {
 	return model.CallerName(who)
 }
 
+// stackAuthor returns who has made a revision of a stack, or has asked its git job for it.
+func (v *view) stackAuthor(r history.StackRevision) string {
+	if len(r.Specs) == 0 {
+		return r.Who
+	}
+	return deployments.AuthorOf(v.s, history.Revision{Spec: r.Specs[0], At: r.At, Who: r.Who})
+}
+
 // author shows when and by whom something was done.
 func author(at span, who string) cell {
 	if who == "" {
@@ -144,7 +154,7 @@ func (v *view) revisionsCard(s *api.Service) section {
 		if i == current {
 			tags = append(tags, "current")
 		} else {
-			action = cell{v.button("back", "service", name, "revision", n)}
+			action = cell{v.returnButton("service", rollback.Advice{Name: name, Revision: r.Number})}
 		}
 		if r.Restores && message != history.RollbackMessage {
 			changes = append(cell{detail(text("Rollback"))}, changes...)
@@ -152,7 +162,7 @@ func (v *view) revisionsCard(s *api.Service) section {
 		if r.Incomplete {
 			tags = append(tags, "incomplete")
 		}
-		t.add(n, revisionName(n, message, r.Who, whenStamp(r.At), tags), changes, action)
+		t.add(n, revisionName(n, message, deployments.AuthorOf(v.s, r), whenStamp(r.At), tags), changes, action)
 	}
 	out := card("revisions-card", "Revisions", t.block("revisions"))
 	if len(list) > 1 {

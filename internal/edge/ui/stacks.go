@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -52,6 +53,9 @@ func (v *view) stackBadge(name string, s stack) span {
 	} else if d != nil || slices.ContainsFunc(v.summaries(name), deployments.IsOpen) {
 		list = append(list, badge(Changing, "Deploying"))
 	}
+	if slices.ContainsFunc(v.overview.GetDetails(), func(p *skepv1.Problem) bool { return p.GetStack() == name }) {
+		list = append(list, badge(Warning, "Needs attention"))
+	}
 	serves := slices.ContainsFunc(s, func(o *skepv1.ServiceOverview) bool {
 		return o.GetHealth() == health.Healthy || o.GetHealth() == health.Degraded
 	})
@@ -89,7 +93,7 @@ func stacksPage(v *view) []section {
 	for _, name := range list {
 		changed := cell{none()}
 		if revisions := history.OfStack(v.s, name); len(revisions) > 0 {
-			changed = author(whenStamp(revisions[0].At), revisions[0].Who)
+			changed = author(whenStamp(revisions[0].At), v.stackAuthor(revisions[0]))
 			if message := revisions[0].Message; message != "" {
 				changed = append(cell{line(text(message))}, changed...)
 			}
@@ -110,7 +114,7 @@ func stackPage(v *view) []section {
 	if !exists {
 		return append(v.notFound("stack"), v.deploymentsCard(name)) // its first one may be building, or have failed
 	}
-	head := summary{Status: cell{v.stackBadge(name, s)}, Toolbar: v.stackButtons(name)}
+	head := summary{Status: cell{v.stackBadge(name, s)}, Toolbar: v.situationOf(name).stackButtons()}
 	v.addGitFacts(&head, name)
 	head.Facts.add("Routes", v.routeLinks(s.names()...)...)
 	head.Facts.add("Ports", joined(", ", v.stackPorts(s))...)
@@ -139,33 +143,42 @@ func stackPage(v *view) []section {
 	return slices.Concat(
 		[]section{
 			head.section(), v.problemsOf(ofStack(name, s)),
-			notices("deployment", v.deploymentNotice(name)...), notices("releases", v.releaseNotices(list)...), v.deploymentsCard(name),
+			notices("deployment", slices.Concat(v.deploymentNotice(name), v.variablesNotice(name), v.leftNotice(name))...),
+			notices("releases", v.releaseNotices(list)...), v.deploymentsCard(name),
 		},
 		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),
 		in(sideColumn, v.recentEvents(timeline.Query{Stack: name})))
 }
 
-// stackButtons returns the actions of a stack. Editing is the main one, unless the stack follows a branch.
-func (v *view) stackButtons(name string) toolbar {
-	list, edit := v.gitButtons(name), v.button("edit", "stack", name)
+// stackButtons returns the actions of a stack. Without a problem, editing is the main one, unless it follows a branch.
+func (s situation) stackButtons() toolbar {
+	name, list, edit := s.stack, s.gitButtons(), s.button("edit", "stack", s.stack)
 	if len(list) > 0 {
 		edit = edit.styled(normal)
 	}
-	return append(list, edit, v.button("deploy", "name", name).as("Deploy a file", "").styled(normal), v.button("variables", "stack", name),
-		linkButton("Logs", address("logs", "name", name)), v.button("removestack", "stack", name))
+	list = append(list, edit, s.button("deploy", "name", name).as("Deploy a file", "").styled(normal), s.button("variables", "stack", name),
+		linkButton("Logs", address("logs", "name", name)), s.button("removestack", "stack", name))
+	if step, exists := s.stackStep(); exists {
+		return s.lead(step, list)
+	}
+	return list
 }
 
 // ofStack matches the problems of a stack's services, branch and deployment.
 func ofStack(name string, s stack) func(*skepv1.Problem) bool {
 	ofItsServices := ofServices(append(s.names(), gitsource.JobName(name))...)
 	return func(p *skepv1.Problem) bool {
-		return ofItsServices(p) || p.GetCode() == problemcode.DeploymentFailed && slices.Contains(p.GetNames(), name)
+		return ofItsServices(p) || p.GetStack() == name || p.GetCode() == problemcode.DeploymentFailed && slices.Contains(p.GetNames(), name)
 	}
 }
 
 func (v *view) stackRevisions(name string) section {
 	revisions, _ := releases.StackRevisions(v.s, name) // it has none before its first service
 	t := table{Columns: revisionColumns(), Empty: nothing("No revisions", "The history starts with the next change.")}
+	authors := map[uint64]string{}
+	for _, r := range history.OfStack(v.s, name) {
+		authors[r.Number] = v.stackAuthor(r)
+	}
 	for _, r := range revisions {
 		n, message := strconv.FormatUint(r.GetNumber(), 10), revisionMessage(r.GetMessage(), r.GetWho())
 		var changes cell
@@ -188,12 +201,12 @@ func (v *view) stackRevisions(name string) section {
 		}
 		tags, action := []string{"current"}, cell{}
 		if !r.GetCurrent() {
-			tags, action = nil, cell{v.button("stackback", "stack", name, "revision", n)}
+			tags, action = nil, cell{v.returnButton("stack", rollback.Advice{Name: name, Revision: r.GetNumber()})}
 		}
 		if r.GetIncomplete() {
 			tags = append(tags, "incomplete")
 		}
-		t.add(n, revisionName(n, message, r.GetWho(), whenStamp(r.GetAt()), tags), changes, action)
+		t.add(n, revisionName(n, message, authors[r.GetNumber()], whenStamp(r.GetAt()), tags), changes, action)
 	}
 	return card("revisions-card", "Revisions", t.block("revisions"))
 }

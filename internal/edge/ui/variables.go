@@ -47,6 +47,9 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 	p.Fields = []field{{Name: "variables", Label: "Variables, one NAME=VALUE per line", Type: "textarea", Value: text}}
 	restored := ""
 	if names := slices.Sorted(maps.Keys(stored.GetPrevious())); len(names) > 0 {
+		if chosen := form.Get("restore"); strings.Contains(chosen, " ") { // a button has chosen several
+			names = append(names, chosen)
+		}
 		p.Fields = append(p.Fields, field{
 			Name: "restore", Label: "Return a variable to its previous value", Type: "select", Value: form.Get("restore"),
 			Options: append([]string{noVariable}, names...),

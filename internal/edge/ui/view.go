@@ -25,6 +25,8 @@ type view struct {
 	overview *skepv1.OverviewResponse
 	observed *skepv1.Observations       // nil without a leader
 	routes   *skepv1.ListRoutesResponse // nil until httpsRoutes is called
+	// main is the main button, once the page has chosen one with lead.
+	main span
 
 	// until is when to render again, even if the state does not change.
 	until time.Time
