@@ -128,6 +128,8 @@ type plan struct {
 	Notes []cell
 	// Fields are the user's inputs. Their values are in the form.
 	Fields []field
+	// Choices are checkboxes that depend on those inputs, and so are replaced with the steps.
+	Choices []field
 	// Text is the output of a read-only action.
 	Text string
 	// Lines say what changes, and Command is how to do the same on a terminal, "" if there is none.
@@ -310,7 +312,7 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 		data.Error = plain(failed)
 	}
 	for _, key := range slices.Sorted(maps.Keys(form)) {
-		isField := slices.ContainsFunc(data.Fields, func(f field) bool { return f.Name == key })
+		isField := slices.ContainsFunc(slices.Concat(data.Fields, data.Choices), func(f field) bool { return f.Name == key })
 		if !isField && !slices.Contains([]string{seenField, consentField, buttonField}, key) {
 			data.Hidden = append(data.Hidden, pair{key, form.Get(key)})
 		}

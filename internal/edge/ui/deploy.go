@@ -75,7 +75,8 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if p.Command = "skep deploy --name " + loaded.Name + " compose.yaml"; prune.checked() {
 		p.Command += " --prune"
 	}
-	if err := c.planStack(ctx, p, loaded, uploads, deploy.Options{Prune: prune.checked()}); err != nil {
+	o := deploy.Options{Prune: prune.checked(), SkipBackup: fileBacksUpFirst(loaded) && p.offerSkipBackup(form)}
+	if err := c.planStack(ctx, p, loaded, uploads, o); err != nil {
 		return p, err
 	}
 	return p, c.guardBranch(ctx, p, loaded.Name, form)

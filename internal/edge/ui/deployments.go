@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -160,7 +159,8 @@ func deploymentPage(v *view) []section {
 	})
 	problems.Title = "Problems of the stack"
 	outcome := slices.Concat(v.progressNotice(d), v.outcomeNotice(d), v.regressionNotice(d), v.variablesNotice(stack))
-	return []section{head, notices("outcome", outcome...), problems, notices("warnings", warningsNotice(d)...), v.deploymentLogCard(d)}
+	further := slices.Concat(v.wayBackNotice(d), warningsNotice(d))
+	return []section{head, notices("outcome", outcome...), problems, notices("further", further...), v.deploymentLogCard(d)}
 }
 
 // isPageOf reports whether the page is that of the deployment with an ID.
@@ -185,6 +185,7 @@ func (s situation) deploymentSummary(d *skepv1.DeploymentSummary) summary {
 	head.Facts.add("Started", whenStamp(d.GetStarted()))
 	head.Facts.add("Took", s.duration(d))
 	head.Facts.add("Revision", revisionNumber(d))
+	addBackupFacts(&head, d)
 	others := s.cancelButtons(d)
 	switch isLastCommit := s.git.GetStatus().GetSummaryId() == d.GetId(); {
 	case s.git.GetPaused(), isLastCommit && s.git.GetStatus().GetError() != "" && !deployments.IsOpen(d):

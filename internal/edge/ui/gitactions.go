@@ -74,7 +74,12 @@ func planSync(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		req.Action, p.Command = skepv1.ControlGitRequest_FORCE, "skep git sync --force "+stack
 		p.Warning = "This undoes rollbacks and changes by hand, and can interrupt a running job or migration."
 	}
-	p.Seen = fmt.Sprint(status.GetHead().GetId(), req.GetAction())
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return p, err
+	}
+	req.SkipBackup = backsUpFirst(s, stack) && p.offerSkipBackup(form)
+	p.Seen = fmt.Sprint(status.GetHead().GetId(), req.GetAction(), req.GetSkipBackup())
 	p.Apply = func(ctx context.Context) (string, error) { return c.controlGit(ctx, p, req) }
 	return p, nil
 }

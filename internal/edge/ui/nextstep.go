@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/rollback"
 )
 
-// This file chooses the main button of a stack's page, and of the pages of its deployments. It decides whether a release
-// is to blame; only rollback.Advise decides where to return to.
+// This file chooses the main button of a stack's page, and of the pages of its deployments. It decides whether a
+// release is to blame; only rollback.Advise decides where to return to.
 
 // situation is what the next step for a stack depends on.
 type situation struct {
@@ -119,9 +119,11 @@ func (s situation) isBrokenByDeployment() bool {
 
 // isDown reports whether requests to the stack may be failing.
 func (s situation) isDown() bool {
+	left := s.problemWith(problemcode.GitServiceLeft).GetNames() // which that problem itself degrades
 	return s.problemWith(problemcode.RouteFailing) != nil || slices.ContainsFunc(s.services, func(o *skepv1.ServiceOverview) bool {
 		spec := s.s.Service(o.GetId()).GetSpec()
-		return (o.GetHealth() == health.Down || o.GetHealth() == health.Degraded) && !workload.RunsToCompletion(spec) && !workload.HasRuns(spec)
+		serves := !workload.RunsToCompletion(spec) && !workload.HasRuns(spec) && !slices.Contains(left, o.GetName())
+		return serves && (o.GetHealth() == health.Down || o.GetHealth() == health.Degraded)
 	})
 }
 

@@ -35,6 +35,9 @@ func (p *plan) nameTarget(name string, number uint64, options *skepv1.RollbackOp
 	if details.GetMessage() != "" {
 		p.Notes = []cell{{text("That revision is "), strong(details.GetMessage())}}
 	}
+	if lines := wayBackLines(details.GetWayBack()); len(lines) > 0 {
+		p.Notes = append(append(p.Notes, cell{strong("A rollback restores no data.")}), lines...)
+	}
 }
 
 // planBack returns a service to one of its revisions.

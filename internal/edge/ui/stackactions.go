@@ -53,7 +53,8 @@ func planEdit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err := current.Merge(base, edited); err != nil {
 		return p, err
 	}
-	if err := c.planStack(ctx, p, edited, uploads, deploy.Options{Prune: prune.checked(), KeepImages: true}); err != nil {
+	o := deploy.Options{Prune: prune.checked(), KeepImages: true, SkipBackup: fileBacksUpFirst(edited) && p.offerSkipBackup(form)}
+	if err := c.planStack(ctx, p, edited, uploads, o); err != nil {
 		return p, err
 	}
 	return p, c.guardBranch(ctx, p, name, form)

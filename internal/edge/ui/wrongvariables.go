@@ -38,7 +38,7 @@ func rolledBackVariables(s *store.Snapshot, stack string) (names []string) {
 	return sortedSet(names)
 }
 
-// hasReturnedTo reports whether a container's environment or command has a previous value where an earlier one had a value.
+// hasReturnedTo reports whether a container's environment or command has a previous value in place of a value.
 func hasReturnedTo(left, running *api.ContainerSpec, value, previous string) bool {
 	was := slices.Concat(left.GetEnv(), left.GetCommand(), left.GetArgs())
 	is := slices.Concat(running.GetEnv(), running.GetCommand(), running.GetArgs())

@@ -1,0 +1,86 @@
+package ui
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/rollback"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/edge/compose"
+)
+
+// This file shows the backup before a migration, and lets a user skip it.
+
+const skipBackupField, skipBackupFlag = "skipbackup", "--skip-backup"
+
+// backsUpFirst reports whether a deployment of a stack may begin with a backup. A commit that has failed may have the
+// label, although no service has it yet.
+func backsUpFirst(s *store.Snapshot, stack string) bool {
+	for service := range s.ServicesOfStack(stack) {
+		if service.GetSpec().GetAnnotations().GetLabels()[volumespec.BeforeDeployLabel] == "true" {
+			return true
+		}
+	}
+	return strings.Contains(gitsource.Records().Get(s, stack).GetStatus().GetError(), skipBackupFlag)
+}
+
+// fileBacksUpFirst does the same for a compose file.
+func fileBacksUpFirst(stack *compose.Stack) bool {
+	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return s.Spec.Labels[volumespec.BeforeDeployLabel] == "true" })
+}
+
+// offerSkipBackup adds the checkbox to a plan that has its command, and returns its value.
+func (p *plan) offerSkipBackup(form url.Values) bool {
+	skip := field{
+		Name: skipBackupField, Label: "Skip the backup before a migration, which is the way back if that damages data", Type: "checkbox",
+		Value: form.Get(skipBackupField),
+	}
+	if p.Choices = append(p.Choices, skip); skip.checked() && p.Command != "" {
+		p.Command += " " + skipBackupFlag
+	}
+	return skip.checked()
+}
+
+// addBackupFacts names the backups that a deployment has made.
+func addBackupFacts(head *summary, d *skepv1.DeploymentSummary) {
+	if d.GetSkippedBackup() {
+		head.Facts.add("Backup", text("Skipped"))
+	}
+	for _, b := range d.GetBackups() {
+		if b.GetSnapshot() != "" {
+			head.Facts.add("Backup", code(fmt.Sprintf("%.8s", b.GetSnapshot())), text(" of "+b.GetService()+", "), ago(b.GetTime().AsTime()))
+		}
+	}
+}
+
+// wayBackNotice says how to return to the data from before a deployment's migration, if that may be necessary.
+func (v *view) wayBackNotice(d *skepv1.DeploymentSummary) []notice {
+	lines := wayBackLines(rollback.WayBackOf(v.s, d, v.now))
+	if len(lines) == 0 {
+		return nil
+	}
+	return []notice{{State: Idle, Title: "If the migration has damaged data", Lines: lines}}
+}
+
+// wayBackLines formats a way back, which may be nil.
+func wayBackLines(w *skepv1.WayBack) (lines []cell) {
+	if w == nil {
+		return nil
+	}
+	for _, sentence := range append([]string{w.GetText()}, w.GetNotes()...) {
+		lines = append(lines, prose(sentence))
+	}
+	for i, step := range w.GetSteps() {
+		l := prose(fmt.Sprintf("%d. %s", i+1, capitalized(step.GetTitle())))
+		if len(step.GetCommands()) > 0 {
+			l = append(l, output(strings.Join(step.GetCommands(), "\n")))
+		}
+		lines = append(lines, l)
+	}
+	return lines
+}
