@@ -96,8 +96,11 @@ func TestBadReleases(t *testing.T) {
 	b.hasMain(t, "Return PASSWORD to the previous value")
 	b.inspect(t, "deployment-wrong-variable", smallAndLarge...)
 	b.press(t, "main .primary")
-	b.apply(t, "skep env rollback staging PASSWORD")
-	b.shows(t, deploymentTime, "Deployed")
+	b.apply(t, "return PASSWORD to its previous value")
+	b.open(t, stack, "Deployments")
+	harness.Eventually(t, deploymentTime, "the stack has no problem", func() error {
+		return harness.Contains(js[string](t, b, "document.getElementById('summary').innerText"), "Healthy")
+	})
 
 	t.Log("A commit removes the mailer.")
 	g.deploy(t, "staging", "Drop the mailer", "compose.yaml", files)

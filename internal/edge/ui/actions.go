@@ -148,6 +148,8 @@ type plan struct {
 	// Verb is the label of the button that applies the plan, if that is not "Apply". Buttons precede it.
 	Verb    string
 	Buttons []planButton
+	// Leave is the label of the button that closes it, if "Cancel" would be ambiguous.
+	Leave string
 }
 
 // The fields that a form has from its last plan or submission, and that the next one does not inherit.

@@ -62,7 +62,8 @@ func (v *view) stopJobButton(stack, job string) span {
 // planCancelDeployment stops the deployment that the user has seen, and no later one.
 func planCancelDeployment(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	stack := form.Get("stack")
-	p := &plan{Title: "Cancel the deployment of " + stack, Back: deploymentAddress(stack, form.Get("id")), Verb: "Stop the deployment"}
+	p := &plan{Title: "Cancel the deployment of " + stack, Back: deploymentAddress(stack, form.Get("id"))}
+	p.Verb, p.Leave = "Cancel deployment", "Let it continue"
 	s, err := c.snapshot(ctx)
 	if err != nil {
 		return p, err

@@ -32,7 +32,9 @@ func (v *view) removeLeftButton(stack string, names []string) span {
 
 // leftButtons returns the choices for a problem or a note about such services.
 func (v *view) leftButtons(p *skepv1.Problem) toolbar {
-	return toolbar{v.removeLeftButton(p.GetStack(), p.GetNames()), v.button("dismissleft", "stack", p.GetStack()).as("Dismiss", p.GetCode())}
+	remove := v.removeLeftButton(p.GetStack(), p.GetNames())
+	remove.Button.ID += "-choice"
+	return toolbar{remove, v.button("dismissleft", "stack", p.GetStack()).as("Dismiss", p.GetCode())}
 }
 
 // leftNotice names those of a stack that are no problem.

@@ -174,7 +174,8 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 	if c != nil {
 		out.Lines = append(out.Lines, v.likelyCause(c))
 	}
-	if c.GetRollbackTo() != 0 && stack == "" { // otherwise it has the step for the whole stack
+	hasStepForStack := stack != "" || v.main.Button != nil && v.main.Button.Action == "stackback"
+	if c.GetRollbackTo() != 0 && !hasStepForStack {
 		back := v.returnButton("service", adviceOf(c))
 		out.Toolbar = append(out.Toolbar, back.as(back.Button.Label, "problem"))
 	}
@@ -198,7 +199,9 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 			}
 		}
 	}
-	out.Toolbar = v.besideMain(out.Toolbar)
+	if p.GetCode() != problemcode.GitServiceLeft { // its choices belong together
+		out.Toolbar = v.besideMain(out.Toolbar)
+	}
 	return out
 }
 

@@ -157,7 +157,7 @@ func (s situation) stackButtons() toolbar {
 		edit = edit.styled(normal)
 	}
 	list = append(list, edit, s.button("deploy", "name", name).as("Deploy a file", "").styled(normal), s.button("variables", "stack", name),
-		linkButton("Logs", address("logs", "name", name)), s.button("removestack", "stack", name))
+		linkButton("Logs", address("logs", "name", name)), s.button("removestack", "stack", name).as("Remove stack", ""))
 	if step, exists := s.stackStep(); exists {
 		return s.lead(step, list)
 	}
