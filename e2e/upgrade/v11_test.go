@@ -22,11 +22,15 @@ func TestFromV11(t *testing.T) {
 		newOldMemory(t, u), // after the site, which needs a swarm that has not chosen its defaults
 		newOldStoredValue(t, u),
 		newOldReleases(t, u),
-		newOldCredentials(t, u),
+	}
+	credentials := newOldCredentials(t, u)
+	scenarios = append(scenarios,
+		credentials,
+		newOldDatabase(t, u, credentials.Host),
 		newOldKeys(t, u),
 		newOldReplacedImages(t, u),
 		newOldProject(t, u), // last, because it removes m3
-	}
+	)
 
 	u.upgradeNode("m1")
 	u.lead("m1")

@@ -11,6 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -35,6 +37,9 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	if why := volumes.CopiesFault(spec); why != "" {
 		return why
 	}
+	if why := beforeDeployFault(s, service); why != "" {
+		return why
+	}
 	if _, err := standby.ConfigOf(labels); err != nil {
 		return err.Error()
 	}
@@ -45,6 +50,26 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 		return cmp.Or(backupFault(s, service), placementFault(s, spec, volumespec.MoveDataLabel))
 	default:
 		return backupFault(s, service)
+	}
+}
+
+// beforeDeployFault returns why no deployment could back a service up, although its label asks for that.
+func beforeDeployFault(s *store.Snapshot, service *api.Service) string {
+	const label = "label " + volumespec.BeforeDeployLabel
+	a := service.GetSpec().GetAnnotations()
+	labels := a.GetLabels()
+	switch {
+	case !backups.AsksBeforeDeploy(labels), workload.OneOffOf(a) != "":
+		return ""
+	case stackname.FromLabel(a) == "":
+		return label + " applies only to the services of a stack: remove it"
+	case labels[volumespec.BackupLabel] == volumespec.BackupOff, !backups.Labeled(service) && backups.AllTarget(s) == nil:
+		return label + " needs backups of the service: set the label " + volumespec.BackupLabel +
+			" to a schedule such as \"0 3 * * *\", or add a target with `skep volume target add --all`"
+	case len(service.GetSpec().GetTask().GetContainer().GetMounts()) == 0 && labels[volumespec.BackupDumpLabel] == "":
+		return label + " belongs on the service that has the data, and this one mounts none: move it to the database"
+	default:
+		return ""
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -44,6 +45,16 @@ func TestBackupLabels(t *testing.T) {
 	addTarget("offsite", "blog_key")
 	update("name one of nas, offsite")
 	update("", fixture.WithLabel(backups.TargetLabel, "NAS"))
+
+	before := []func(*api.ServiceSpec){
+		fixture.WithLabel(backups.TargetLabel, "nas"), fixture.WithLabel(volumespec.BeforeDeployLabel, "true"),
+		fixture.WithLabel(stackname.Label, "shop"),
+	}
+	update("1.2.0", before...)
+	fixture.RaiseLevel(t, state, feature.LevelRecovery)
+	update("needs backups of the service", append(before, fixture.WithLabel(volumespec.BackupLabel, volumespec.BackupOff))...)
+	update("only to the services of a stack", before[:2]...)
+	update("", before...)
 
 	_, err := o.RemoveSecret(t.Context(), &api.RemoveSecretRequest{SecretId: "x2"})
 	s.want(err, "in use by the backup target offsite")

@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -25,7 +24,7 @@ func (c *Controller) RequestBackup(ctx context.Context, req *skepv1.RequestBacku
 	err := c.users.Update(ctx, func(tx *store.Tx) error {
 		slot, err := backups.Take(tx.Snapshot()).Find(req.GetName())
 		if err == nil {
-			err = cmp.Or(checkRequester(ctx, tx.Snapshot(), slot), checkReady(tx.Snapshot(), slot))
+			err = cmp.Or(checkRequester(ctx, tx.Snapshot(), slot), slot.CheckReady(tx.Snapshot()))
 		}
 		if err != nil {
 			return err
@@ -57,11 +56,7 @@ func (c *Controller) RequestAllBackups(ctx context.Context, _ *skepv1.RequestAll
 	err := c.users.Update(ctx, func(tx *store.Tx) error {
 		resp = new(skepv1.RequestAllBackupsResponse)
 		for _, slot := range backups.Take(tx.Snapshot()).Slots() {
-			err := checkReady(tx.Snapshot(), slot)
-			if err == nil && slot.Doubt != "" {
-				err = model.Errorf(model.Precondition, "the backup of %s waits, because %s", slot.Name(), slot.Doubt)
-			}
-			switch {
+			switch err := slot.CheckUnhindered(tx.Snapshot()); {
 			case slot.Surplus:
 			case err != nil:
 				resp.Errors = append(resp.Errors, err.Error())
@@ -80,16 +75,6 @@ func (c *Controller) RequestAllBackups(ctx context.Context, _ *skepv1.RequestAll
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
-}
-
-// checkReady returns why a slot cannot be backed up now.
-func checkReady(s *store.Snapshot, slot backups.Slot) error {
-	n, current := s.Node(slot.NodeID()), slot.Record.GetCurrent()
-	if n == nil {
-		return model.Errorf(model.Precondition, "the data of %s is on node %s, which %s", volumes.SlotName(slot.Record),
-			current.GetHostname(), volumes.Absence(s, current))
-	}
-	return model.Wrap(model.Precondition, cmp.Or(slot.Err, transfers.CheckNode(n)), "back up "+volumes.SlotName(slot.Record))
 }
 
 // CancelBackup implements skepv1.VolumeBackupsServer. The leader ends a job when its attempt has a result.

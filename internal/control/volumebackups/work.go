@@ -13,11 +13,13 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -142,6 +144,8 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 	if err != nil {
 		return nil, err
 	}
+	stack := stackname.FromLabel(slot.Service.GetSpec().GetAnnotations())
+	call.Backup.Kept = deployments.KeptSnapshots(c.cfg.State.View(), stack, c.cfg.Clock())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := c.cfg.Dial.Open(ctx, slot.Record.GetCurrent().GetNodeId(), call)

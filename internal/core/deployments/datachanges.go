@@ -60,16 +60,13 @@ func editChanges(tx *store.Tx, random io.Reader, stack string, edit func(*skepv1
 	return Histories().Put(tx, random, stack, h)
 }
 
-// AddDataChange records the backups of a running deployment, also in its summaries. Of c it uses the backups and the names.
+// AddDataChange records the backups of a running deployment, also in its summaries. c has these, and the names.
 func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *skepv1.DataChange) error {
 	s, stack, skips := tx.Snapshot(), run.GetStack(), run.GetOptions().GetSkipBackup()
 	c = proto.CloneOf(c)
 	c.DeploymentId, c.At = run.GetId(), timestamppb.New(tx.Now())
-	revisions := history.OfStack(s, stack)
-	if at := slices.IndexFunc(revisions, func(r history.StackRevision) bool { return !r.Incomplete }); at >= 0 {
-		c.Revision = revisions[at].Number
-	}
 	h := cmp.Or(Histories().Get(s, stack), new(skepv1.DeploymentHistory))
+	c.Revision = lastWorking(history.OfStack(s, stack), h)
 	for _, d := range h.GetSummaries() {
 		if d.GetDeploymentId() == run.GetId() {
 			if d.SkippedBackup = skips; !skips {
@@ -88,6 +85,23 @@ func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *sk
 		h.DataChanges = slices.Delete(h.DataChanges, at, at+1)
 	}
 	return Histories().Put(tx, random, stack, h)
+}
+
+// lastWorking returns the newest revision that has succeeded, or zero. After a failed migration only a rollback counts,
+// and not a change such as stopping the writers.
+func lastWorking(revisions []history.StackRevision, h *skepv1.DeploymentHistory) uint64 {
+	var last *skepv1.DataChange
+	for _, c := range h.GetDataChanges() {
+		if c.GetBegun() {
+			last = c
+		}
+	}
+	for _, r := range revisions {
+		if !r.Incomplete && (last == nil || isAccepted(last) || r.IsRollback || r.Number <= last.GetRevision()) {
+			return r.Number
+		}
+	}
+	return 0
 }
 
 func hasSnapshots(c *skepv1.DataChange) bool {
@@ -207,17 +221,18 @@ func noteBegun(tx *store.Tx, random io.Reader, run *skepv1.Deployment) error {
 	})
 }
 
-// AcceptData ends the series of a stack if a deployment has succeeded, unless that is a rollback or has left out a migration.
+// AcceptData ends the series of a stack if a deployment has succeeded that is no rollback, and omits no migration.
 func AcceptData(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary, run *skepv1.Deployment) error {
 	if d.GetState() != Deployed || d.GetRollback() != nil {
 		return nil
 	}
 	return editChanges(tx, random, d.GetStack(), func(h *skepv1.DeploymentHistory) {
-		series := slices.DeleteFunc(openSeries(h), func(c *skepv1.DataChange) bool { // a later deployment may have begun
-			return c.GetDeploymentId() != run.GetId() && c.GetAt().AsTime().After(run.GetStarted().AsTime())
+		series := slices.DeleteFunc(slices.Clone(h.GetDataChanges()), func(c *skepv1.DataChange) bool {
+			isOfLater := c.GetDeploymentId() != run.GetId() && c.GetAt().AsTime().After(run.GetStarted().AsTime())
+			return !c.GetBegun() || isOfLater
 		})
 		revisions := history.OfStack(tx.Snapshot(), d.GetStack())
-		if len(series) == 0 || len(revisions) == 0 {
+		if len(series) == 0 || len(revisions) == 0 || isAccepted(series[len(series)-1]) {
 			return
 		}
 		last := series[len(series)-1]

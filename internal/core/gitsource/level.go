@@ -27,10 +27,15 @@ func Downgrade(status *skepv1.GitStatus) *skepv1.GitStatus {
 
 // CheckJobLevel fails if the job of a record still runs on a node below that level, and so would ignore a feature.
 func CheckJobLevel(s *store.Snapshot, r *skepv1.GitRecord, what string) error {
+	return CheckJobSupports(s, r, feature.LevelSafeguards, what)
+}
+
+// CheckJobSupports is CheckJobLevel for any level.
+func CheckJobSupports(s *store.Snapshot, r *skepv1.GitRecord, level feature.Level, what string) error {
 	s = s.Whole()
 	for t := range s.TasksByService(r.GetServiceId()) {
 		n := s.Node(t.GetNodeId())
-		if n != nil && t.GetDesiredState() <= api.TaskState_RUNNING && feature.LevelOf(n.GetDescription()) < feature.LevelSafeguards {
+		if n != nil && t.GetDesiredState() <= api.TaskState_RUNNING && feature.LevelOf(n.GetDescription()) < level {
 			stack := r.GetSource().GetStack()
 			return model.Errorf(model.Precondition, "the job of stack %s runs on node %s, which is too old for %s: "+
 				"upgrade that node, or have an admin move the job with `skep restart %s`", stack, model.NodeName(n), what, JobName(stack))

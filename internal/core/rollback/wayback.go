@@ -80,8 +80,8 @@ func wayBack(s *store.Snapshot, stack string, series []*skepv1.DataChange, revis
 				"`skep volume backups %s` lists older ones.", sc.selector(first)))
 		}
 		if newest != first {
-			w.Notes = append(w.Notes, fmt.Sprintf("If only the last attempt has damaged the data, %s loses fewer writes: restore it instead, with `%s`.",
-				BackupText(newest, now), sc.restoreCommand(newest)))
+			w.Notes = append(w.Notes, fmt.Sprintf("If only the last attempt has damaged the data, %s loses fewer writes: "+
+				"restore it instead, with `%s`.", BackupText(newest, now), sc.restoreCommand(newest)))
 		}
 	}
 	if len(w.GetBackups()) == 0 {

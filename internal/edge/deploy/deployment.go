@@ -73,6 +73,8 @@ type Options struct {
 	Force bool
 	// SkipBackup makes no backup for the label skep.backup.before-deploy.
 	SkipBackup bool
+	// Reruns names the migrations that Resume runs even if they are unchanged.
+	Reruns []string
 	// Checkout is the root directory of a git job's checkout, in which every file is tracked. It is empty outside the job.
 	Checkout string
 	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.
@@ -239,6 +241,9 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 // planID is the id of the plan that the user approved, or empty. With one, Apply fails if another client changes a
 // service meanwhile.
 func (p *Deployment) Apply(ctx context.Context, planID string) error {
+	if err := p.checkNeedsNoBackup(ctx); err != nil {
+		return err
+	}
 	p.planned = planID
 	if p.supersedes {
 		if _, err := p.skep.CancelDeployment(ctx, p.stack.Name); err != nil {

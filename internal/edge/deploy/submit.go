@@ -1,11 +1,13 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -93,6 +95,9 @@ func Resume(ctx context.Context, docker *client.Client, skep *skepclient.Client,
 			compose.Service{Key: s.Key, Spec: s.Spec, After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional})
 		p.ready[s.Key] = &readyService{
 			spec: s.Spec, auth: s.RegistryAuth, replaces: s.Replaces, unchanged: s.Unchanged, unresolved: s.Unresolved, reason: s.Reason,
+		}
+		if ready := p.ready[s.Key]; slices.Contains(o.Reruns, s.Spec.Name) {
+			ready.unchanged, ready.restarts, ready.reason = false, true, cmp.Or(s.Reason, "runs again: the data may be from before its last run")
 		}
 	}
 	p.adopt(record)

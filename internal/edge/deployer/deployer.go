@@ -112,7 +112,18 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 		return err
 	}
 	p := &progress{state: d.State, id: id, remaining: deployments.Remaining(record), flushed: time.Now()}
+	err = d.backUp(ctx, s, record, p)
+	if failed, ok := errors.AsType[backupError](err); ok {
+		return p.commit(ctx, func(tx *store.Tx, record *skepv1.Deployment) error {
+			deployments.Stop(tx, record, deployments.Refused)
+			deployments.Fail(tx, record, failed.refusal(record))
+			return deployments.Put(tx, rand.Reader, record)
+		})
+	} else if err != nil {
+		return err
+	}
 	options := p.options(ctx)
+	options.Reruns = deployments.Reruns(s, record.GetStack())
 	options.TakesRoutes = gitsource.TakesRoutes(s, record.GetStack(), record.GetPerson().GetWho(), record.GetOptions().GetPrune())
 	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skep, record, options)
 	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {

@@ -215,6 +215,9 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		if err := gitsource.NoteLeft(tx, rand.Reader, summary, v.run); err != nil {
 			return err
 		}
+		if err := deployments.AcceptData(tx, rand.Reader, summary, v.run); err != nil {
+			return err
+		}
 		return deployments.MarkRepaired(tx, rand.Reader, summary)
 	})
 }

@@ -63,9 +63,13 @@ type messages struct {
 }
 
 func (m messages) Write(data []byte) (int, error) {
-	text := strings.TrimSuffix(string(data), "\n")
-	m.progress.pending = append(m.progress.pending, func(d *skepv1.Deployment) { deployments.Report(d, m.kind, text) })
+	m.progress.report(m.kind, strings.TrimSuffix(string(data), "\n"))
 	return len(data), nil
+}
+
+// report adds a message.
+func (p *progress) report(kind skepv1.DeploymentMessage_Kind, text string) {
+	p.pending = append(p.pending, func(d *skepv1.Deployment) { deployments.Report(d, kind, text) })
 }
 
 // flush stores the pending changes. After an error they remain pending.

@@ -41,7 +41,7 @@ func (a *attempt) stop() {
 // waits for the leader, and fails only when ctx ends.
 func (j *job) begin(ctx context.Context, f fetched) error {
 	r, status := j.order.GetRecord(), j.status
-	request := deployRequest{source: r.GetSource(), fetched: f, force: j.isForced()}
+	request := deployRequest{source: r.GetSource(), fetched: f, force: j.isForced(), skipBackup: j.skipsBackup()}
 	isRetry := j.isRetry(f)
 	j.replace(f.Commit)
 	if !isRetry {

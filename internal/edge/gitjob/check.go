@@ -72,6 +72,11 @@ func (j *job) isForced() bool {
 	return j.order.GetRecord().GetForcedSync() > max(j.handledSync(), j.usedForce)
 }
 
+// skipsBackup reports whether a request that is not handled yet deploys without a backup.
+func (j *job) skipsBackup() bool {
+	return j.order.GetRecord().GetSkipBackupSync() > max(j.handledSync(), j.usedSkip)
+}
+
 // repeats reports whether the content of the last attempt is deployed again.
 func (j *job) repeats() bool {
 	if j.active == nil {
@@ -79,7 +84,7 @@ func (j *job) repeats() bool {
 	}
 	r := j.order.GetRecord()
 	appliesVariables := r.GetSync() > j.handledSync() && j.order.GetVariables() != j.status.GetVariables()
-	return j.isForced() || appliesVariables || r.GetGeneration() != j.status.GetGeneration()
+	return j.isForced() || j.skipsBackup() || appliesVariables || r.GetGeneration() != j.status.GetGeneration()
 }
 
 // interval returns the time from one check to the next.

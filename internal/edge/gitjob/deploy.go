@@ -36,7 +36,7 @@ type deployRequest struct {
 	source  *skepv1.GitSource
 	fetched fetched
 	// accept lets it hide data. With force, it waits neither for an image nor for a migration.
-	accept, force, onlyPlans bool
+	accept, force, onlyPlans, skipBackup bool
 	// summaryID names its summary; "" if the swarm keeps none.
 	summaryID string
 	// except names the services that it leaves as they are.
@@ -177,6 +177,9 @@ func deployArgs(r deployRequest) []string {
 		args = append(args, "--plan")
 	} else {
 		args = append(args, "--wait")
+	}
+	if r.skipBackup {
+		args = append(args, "--skip-backup")
 	}
 	if r.summaryID != "" {
 		commit, _ := protojson.Marshal(r.fetched.Commit) // its texts are clean

@@ -56,6 +56,8 @@ type job struct {
 	attempted, due time.Time
 	// usedForce is the forced request that an earlier task of the job may have served. It does not force a later commit.
 	usedForce uint64
+	// usedSkip is the same for a request that skips the backup.
+	usedSkip uint64
 	// isWoken is set if the webhook has asked for a check since the last one began.
 	isWoken bool
 	// unreachable is set if the last check could not read the branch.
@@ -141,7 +143,7 @@ func (j *job) receive(ctx context.Context) error {
 func (j *job) adopt(order *skepv1.GitOrder) {
 	was, r := j.order.GetRecord(), order.GetRecord()
 	if was == nil && r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
-		j.usedForce = r.GetForcedSync()
+		j.usedForce, j.usedSkip = r.GetForcedSync(), r.GetSkipBackupSync()
 	}
 	isUnblocked := j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" && order.GetRunningJob() == ""
 	isRequested := r.GetSync() != was.GetSync() && r.GetSync() != r.GetApplySync()

@@ -271,6 +271,23 @@ func TestForceDoesNotOutliveItsCommit(t *testing.T) {
 	})
 }
 
+func TestSkipBackupAppliesToOneAttempt(t *testing.T) {
+	inWorld(t, func(w *world) {
+		skips := func() bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return w.attempts[0].skipBackup
+		}
+		w.after(time.Minute, func() { w.head, w.rollout = "b", time.Hour }).want("b DEPLOYING", 1)
+		if w.after(time.Second, func() { w.record.Sync, w.record.SkipBackupSync = 1, 1 }).want("b DEPLOYING", 1); !skips() {
+			w.t.Error("the request has not replaced the attempt that waits for its backup")
+		}
+		if w.after(time.Minute, func() { w.head = "c" }).want("c DEPLOYING", 1); skips() {
+			w.t.Error("the next commit has no backup either")
+		}
+	})
+}
+
 func TestFailedFetchAnswersRequestDuringDeployment(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.after(time.Minute, func() { w.head, w.rollout = "b", time.Hour })

@@ -101,7 +101,9 @@ func (b *backup) prune(ctx context.Context, earlier []restic.Snapshot) (*skepv1.
 			units.HumanSize(float64(larger.GetBytes())), larger.GetSnapshot(), cmp.Or(b.order.GetName(), volumes.SlotName(b.order.GetSlot())))
 	default:
 		expired, err = b.expired(ctx, all)
-		expired = slices.DeleteFunc(expired, func(id string) bool { return id == b.order.GetTested() || id == accepted(list) })
+		expired = slices.DeleteFunc(expired, func(id string) bool {
+			return id == b.order.GetTested() || id == accepted(list) || slices.Contains(b.order.GetKept(), id)
+		})
 	}
 	for _, s := range all {
 		if b.abandoned(s) {

@@ -80,6 +80,14 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 	if r.Sync++; req.GetAction() == skepv1.ControlGitRequest_FORCE {
 		r.ForcedSync = r.GetSync()
 	}
+	if req.GetSkipBackup() {
+		r.SkipBackupSync = r.GetSync()
+		const what = "skipping the backup"
+		err := cmp.Or(featurelevel.Require(s, feature.LevelRecovery, what), gitsource.CheckJobSupports(s, r, feature.LevelRecovery, what))
+		if err != nil {
+			return err
+		}
+	}
 	if req.GetAccept() {
 		return gitsource.Accept(r, req.GetHeldCommit())
 	}
@@ -89,7 +97,8 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 // countRequests counts the parts of a request that exclude each other.
 func countRequests(req *skepv1.ControlGitRequest) (n int) {
 	for _, isSet := range []bool{
-		req.GetAction() != skepv1.ControlGitRequest_SYNC || req.GetAccept(), req.GetPlan(), req.GetApplyVariables(), req.GetDismissLeft(),
+		req.GetAction() != skepv1.ControlGitRequest_SYNC || req.GetAccept() || req.GetSkipBackup(),
+		req.GetPlan(), req.GetApplyVariables(), req.GetDismissLeft(),
 		req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED, req.RollsBack != nil || req.Protect != nil,
 	} {
 		if isSet {

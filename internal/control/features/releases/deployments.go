@@ -90,7 +90,9 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 			return err
 		}
 		old := deployments.Records().Get(s, stack)
-		if resp.Joined = old.GetEnded() == nil && old.GetDigest() != "" && old.GetDigest() == req.GetDigest(); resp.GetJoined() {
+		isSame := old.GetEnded() == nil && old.GetDigest() != "" && old.GetDigest() == req.GetDigest()
+		mayAwaitBackup := !old.GetOptions().GetSkipBackup() && deployments.Remaining(old) == len(old.GetServices())
+		if resp.Joined = isSame && (!req.GetOptions().GetSkipBackup() || !mayAwaitBackup); resp.GetJoined() {
 			return submit(old)
 		}
 		if req.GetProtectJobs() {

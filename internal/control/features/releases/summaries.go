@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/printable"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/variables"
@@ -123,6 +124,7 @@ func (d *Deployments) ListDeployments(ctx context.Context, req *skepv1.ListDeplo
 	resp := new(skepv1.ListDeploymentsResponse)
 	for _, summary := range list {
 		summary = deployments.Public(summary, access.Role.Includes(users.Operator))
+		summary.WayBack = rollback.WayBackOf(s, summary, time.Now())
 		if stackvariables.SeesAdvice(ctx, s) {
 			deployments.RevealAdvice(s, summary)
 		}
@@ -156,6 +158,7 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 			req.GetStack(), req.GetId(), deployments.KeptSummaries))
 	}
 	resp := &skepv1.GetDeploymentLogResponse{Summary: deployments.Public(summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
+	resp.Summary.WayBack = rollback.WayBackOf(s, summary, time.Now())
 	seesAdvice := stackvariables.SeesAdvice(ctx, s)
 	if seesAdvice {
 		deployments.RevealAdvice(s, resp.GetSummary())

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -56,4 +57,12 @@ func (l *logFollower) shorten(text string) string {
 		return gitsource.Cause(text)
 	}
 	return text
+}
+
+// wayBack returns the steps to the data from before a deployment, or nil.
+func (l *logFollower) wayBack(id string) *skepv1.WayBack {
+	if l.reader == nil || id != l.id {
+		return nil
+	}
+	return l.reader.Summary.GetWayBack()
 }

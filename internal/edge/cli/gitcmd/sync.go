@@ -14,10 +14,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 func syncCommand(a *cmdutil.App) *cobra.Command {
-	var force, detach, accept, plan bool
+	var force, detach, accept, plan, skipBackup bool
 	var commit string
 	c := &cobra.Command{
 		Use:   "sync STACK",
@@ -41,7 +42,7 @@ Interrupting the command does not stop the deployment.`,
   skep git sync --accept shop`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, HeldCommit: commit, Plan: plan}
+			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, HeldCommit: commit, Plan: plan, SkipBackup: skipBackup}
 			if force {
 				req.Action = skepv1.ControlGitRequest_FORCE
 			}
@@ -76,7 +77,8 @@ Interrupting the command does not stop the deployment.`,
 	c.Flags().BoolVar(&accept, "accept", false, "deploy the commit that is held because it would hide data")
 	c.Flags().StringVar(&commit, "commit", "", "with --accept: the ID of the commit whose warnings you have read")
 	c.Flags().BoolVar(&plan, "plan", false, "show what the newest commit would change, and request no deployment")
-	for _, other := range []string{"force", "detach", "accept"} {
+	c.Flags().BoolVar(&skipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
+	for _, other := range []string{"force", "detach", "accept", "skip-backup"} {
 		c.MarkFlagsMutuallyExclusive("plan", other)
 	}
 	return c
@@ -125,6 +127,7 @@ func conclude(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) error {
 		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, log.shorten(status.GetError()))
 	case status.GetError() != "":
 		failure = fmt.Errorf("commit %s of stack %s failed: %s", commit, stack, log.shorten(status.GetError()))
+		failure = deploy.WithWayBack(failure, log.wayBack(status.GetSummaryId()))
 	case info.GetRunning() == "":
 		a.Infof("stack %s: %s", stack, stateOf(info))
 	default:

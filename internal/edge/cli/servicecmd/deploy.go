@@ -61,6 +61,9 @@ they have a health check) or complete (if they are jobs). If a dependency fails,
 one with required: false continues with a warning; a condition such as service_healthy stops the
 deployment.
 
+A service with the label skep.backup.before-deploy is backed up first if a migration would run, or its
+image would change. If that fails, nothing is deployed. If the release fails, the command prints the steps back.
+
 The history of the stack records --message, or else the git commit of the compose file's directory.
 skep deployments shows the log and the result of the deployment, even without --wait.
 
@@ -156,6 +159,7 @@ promotion is due at least a minute before the timeout.`,
 		"time limit of each wait: for a dependency, and for the services at the end")
 	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before hiding data, or omitting a file that an imported stack remembers")
 	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
+	c.Flags().BoolVar(&o.SkipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
 	addJobFlags(c, &o)
 	return c
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -133,4 +134,15 @@ func printOutcome(a *cmdutil.App, log *deploy.LogReader) {
 		a.Infof("%s", d.GetError())
 	}
 	a.Infof("\n%s", deployments.Headline(d, time.Now()))
+	for _, b := range d.GetBackups() {
+		a.Infof("before it: %s", rollback.BackupText(b, time.Now()))
+	}
+	printWayBack(a, d.GetWayBack())
+}
+
+// printWayBack prints the steps to the data from before a migration, if there are any.
+func printWayBack(a *cmdutil.App, w *skepv1.WayBack) {
+	if w != nil {
+		a.Infof("\n%s", deployments.WayBackText(w))
+	}
 }

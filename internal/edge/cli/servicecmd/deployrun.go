@@ -50,6 +50,9 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		err = r.stack.Mask.Error(err)
 	}
 	err = r.finishRecording(ctx, err)
+	if err != nil && r.dep != nil && !o.Unattended { // after the log, in which the steps would become outdated
+		err = deploy.WithWayBack(err, r.dep.WayBack(ctx))
+	}
 	switch {
 	case o.DryRun && r.plan != nil && !o.Unattended:
 		return errors.Join(r.printPlan(), err)

@@ -49,7 +49,8 @@ func rollbackCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Roll back a service or stack to an earlier revision",
 		Long: `Roll a service or a stack back to a revision listed by skep history, and wait for the verdict. The default
 is the newest earlier revision that succeeded and differs in more than a restart. A rollback that would
-change nothing fails, unless you name a revision that already runs. It restores no data.
+change nothing fails, unless you name a revision that already runs. It restores no data, but prints the
+steps to do so if the label skep.backup.before-deploy has made a backup before a migration.
 
 The image, settings, configs and number of tasks return. Secrets keep their current values, unless their own
 rollout has failed or you give --secrets. The command fails if an image is no longer on any node or in the
@@ -86,8 +87,12 @@ func (r *rollbackRun) run(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	done, err := r.start(limited)
-	if err != nil || r.plan || r.detach {
+	if err != nil {
 		return err
+	}
+	defer printWayBack(r.a, done.GetDetails().GetWayBack()) // below the progress
+	if r.plan || r.detach {
+		return nil
 	}
 	targets, err := r.targets(limited, done)
 	if err != nil {
