@@ -17,7 +17,7 @@ x-client: &client
 services:
   db:
     image: ${POSTGRES_IMAGE}
-    environment: {POSTGRES_PASSWORD: secret, POSTGRES_DB: shop, VERSION: "1"}
+    environment: {POSTGRES_PASSWORD: secret, POSTGRES_DB: shop}
     volumes: ["data:/var/lib/postgresql/data"]
     healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1, -U, postgres], interval: 1s, retries: 30}
     deploy: {labels: {skep.backup: "${SCHEDULE}", skep.backup.before-deploy: "true"}}
@@ -42,8 +42,8 @@ func printedSteps(t *testing.T, out string) string {
 	t.Helper()
 	_, steps, _ := strings.Cut(out, "all writes since then are lost")
 	commands := regexp.MustCompile(`(?m)^ +skep .*$`).FindAllString(steps, -1)
-	if len(commands) != 3 {
-		t.Fatalf("want three commands, got %q", commands)
+	if len(commands) < 3 {
+		t.Fatalf("want at least three commands, got %q", commands)
 	}
 	return strings.Join(commands, "\n")
 }
@@ -74,9 +74,15 @@ func TestBackupBeforeMigration(t *testing.T) {
 
 	out := f.WantFailure(t, release(drop, "note"), "made backup")
 	first := regexp.MustCompile(`made backup (\w+)`).FindStringSubmatch(out)[1]
-	f.Want(t, "skep rollback shop --plan", "backup "+first+" of shop_db (", printedSteps(t, out))
+	wantSteps := func(command, text string) {
+		t.Helper()
+		if got, want := printedSteps(t, f.Want(t, command, text)), printedSteps(t, out); got != want {
+			t.Errorf("%s prints other steps than the deployment:\n%s", command, want)
+		}
+	}
+	wantSteps("skep rollback shop --plan", "backup "+first+" of shop_db (")
 	out = f.WantFailure(t, release(drop+";", "note"), "made backup", "If only the last attempt", "--backup "+first+"\n")
-	f.Want(t, "skep deployments shop last", "before it: backup", printedSteps(t, out))
+	wantSteps("skep deployments shop last", "before it: backup")
 	if out := f.Sh(t, printedSteps(t, out)); strings.Contains(out, "are lost") {
 		t.Error("the rollback advises the restore again")
 	}
@@ -89,7 +95,7 @@ func TestBackupBeforeMigration(t *testing.T) {
 	f.Sh(t, `. <(grep ^POSTGRES= .env); docker tag $POSTGRES postgres:next
 		sed -i '/^  db:/{n;s/image:.*/image: postgres:next/}' compose.yaml`)
 	f.Want(t, release(drop+";", "item")+"; skep exec shop_db psql -U postgres shop -c 'DELETE FROM orders'", "made backup")
-	f.Sh(t, printedSteps(t, f.Want(t, "skep rollback shop --plan", "shop_db=0")))
+	f.Sh(t, printedSteps(t, f.Want(t, "skep rollback shop --plan", "shop_db=0", "skep rollback shop_db ")))
 	f.Want(t, orders+"; docker service ls", "tea\n", "shop-postgres")
 }
 

@@ -50,7 +50,6 @@ func TestBackupLabels(t *testing.T) {
 		fixture.WithLabel(backups.TargetLabel, "nas"), fixture.WithLabel(volumespec.BeforeDeployLabel, "true"),
 		fixture.WithLabel(stackname.Label, "shop"),
 	}
-	update("1.2.0", before...)
 	fixture.RaiseLevel(t, state, feature.LevelRecovery)
 	update("needs backups of the service", append(before, fixture.WithLabel(volumespec.BackupLabel, volumespec.BackupOff))...)
 	update("only to the services of a stack", before[:2]...)

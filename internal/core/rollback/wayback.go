@@ -104,7 +104,8 @@ func wayBack(s *store.Snapshot, stack string, series []*skepv1.DataChange, revis
 		w.Steps = append(w.Steps, &skepv1.WayBackStep{Title: "deploy the files of the earlier release, which the history no longer has"})
 	case len(stops) > 0 || err == nil && plan.Changes():
 		w.Steps = append(w.Steps, &skepv1.WayBackStep{
-			Title: "roll back, which starts the writers", Commands: []string{Advice{Name: stack, Revision: revision}.Command()},
+			Title:    "roll back, which starts the writers",
+			Commands: append(sc.startCommands(series), Advice{Name: stack, Revision: revision}.Command()),
 		})
 	}
 	return w
@@ -156,8 +157,7 @@ func (sc *scope) stopCommands(series []*skepv1.DataChange) (commands []string) {
 	keepsRunning := map[string]bool{}
 	for _, c := range series {
 		for _, b := range c.GetBackups() {
-			isUpgraded := slices.ContainsFunc(series, func(c *skepv1.DataChange) bool { return slices.Contains(c.GetUpgraded(), b.GetService()) })
-			keepsRunning[b.GetService()] = b.GetDump() || !isUpgraded
+			keepsRunning[b.GetService()] = !slices.Contains(upgraded(series), b.GetService())
 		}
 	}
 	var scaled []string
@@ -174,6 +174,29 @@ func (sc *scope) stopCommands(series []*skepv1.DataChange) (commands []string) {
 	}
 	if len(scaled) > 0 {
 		commands = append(commands, "skep scale "+strings.Join(scaled, " "))
+	}
+	return commands
+}
+
+// upgraded returns the services with a new image whose files are restored.
+func upgraded(series []*skepv1.DataChange) (names []string) {
+	for _, c := range series {
+		for _, b := range c.GetBackups() {
+			if !b.GetDump() && slices.Contains(c.GetUpgraded(), b.GetService()) && !slices.Contains(names, b.GetService()) {
+				names = append(names, b.GetService())
+			}
+		}
+	}
+	return names
+}
+
+// startCommands returns those services to their earlier images first, because the writers may fail without them.
+func (sc *scope) startCommands(series []*skepv1.DataChange) (commands []string) {
+	for _, name := range upgraded(series) {
+		revisions := history.Of(sc.s, sc.services[name].GetId())
+		if at := slices.IndexFunc(revisions, func(r history.Revision) bool { return r.StackNumber() <= sc.Revision }); at >= 0 {
+			commands = append(commands, Advice{Name: name, Revision: revisions[at].Number}.Command())
+		}
 	}
 	return commands
 }
