@@ -62,7 +62,8 @@ one with required: false continues with a warning; a condition such as service_h
 deployment.
 
 A service with the label skep.backup.before-deploy is backed up first if a migration would run, or its
-image would change. If that fails, nothing is deployed. If the release fails, the command prints the steps back.
+image would change. If that fails, nothing is deployed. If the release fails, the command prints the
+steps back.
 
 The history of the stack records --message, or else the git commit of the compose file's directory.
 skep deployments shows the log and the result of the deployment, even without --wait.
