@@ -42,7 +42,7 @@ func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPat
 	for part := range slices.Chunk(slices.Compact(paths), pathsPerRequest) {
 		resp, err := p.requestHostPaths(ctx, part...)
 		switch {
-		case hasStatus(err, http.StatusForbidden):
+		case HasStatus(err, http.StatusForbidden):
 			return p.findPermittedPaths(ctx)
 		case NotSupported(err):
 			return p.noHostPaths(ctx)
@@ -69,7 +69,7 @@ func (p *Deployment) findPermittedPaths(ctx context.Context) (hostPaths, error) 
 		if err == nil {
 			found.permitted = append(found.permitted, sources[i])
 			found.add(responses[i])
-		} else if !hasStatus(err, http.StatusForbidden) {
+		} else if !HasStatus(err, http.StatusForbidden) {
 			return hostPaths{}, fmt.Errorf("find the sources of bind mounts: %w", err)
 		}
 	}

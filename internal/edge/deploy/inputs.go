@@ -23,7 +23,7 @@ import (
 // who may not read it cannot deploy either.
 func ImportedProject(ctx context.Context, api *skepclient.Client, stack string) (*skepv1.ImportedProject, error) {
 	record, err := api.GetImportedProject(ctx, stack)
-	if err != nil && !hasStatus(err, http.StatusForbidden) && !NotSupported(err) {
+	if err != nil && !HasStatus(err, http.StatusForbidden) && !NotSupported(err) {
 		return nil, fmt.Errorf("read the files that stack %s remembers: %w", stack, err)
 	}
 	if len(record.GetFiles()) == 0 {

@@ -4,13 +4,20 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
+
+// IsConflict reports whether a write has failed because its object had changed since it was read.
+func IsConflict(err error) bool {
+	return err != nil && strings.Contains(err.Error(), model.ErrSequence.Text)
+}
 
 // RetryConflict retries f when another client, or the swarm itself, changed the object between the read and the write.
 func RetryConflict(ctx context.Context, f func() error) error {
 	for attempt := 0; ; attempt++ {
 		err := f()
-		if err == nil || attempt == 10 || !strings.Contains(err.Error(), "update out of sequence") {
+		if attempt == 10 || !IsConflict(err) {
 			return err
 		}
 		select {

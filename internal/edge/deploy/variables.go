@@ -21,7 +21,7 @@ import (
 // swarm has none, and a user who may not read them cannot deploy either.
 func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) (map[string]compose.Stored, error) {
 	list, err := api.ListVariablesForDeployment(ctx, stack)
-	if err != nil && !hasStatus(err, http.StatusForbidden) && !NotSupported(err) {
+	if err != nil && !HasStatus(err, http.StatusForbidden) && !NotSupported(err) {
 		return nil, fmt.Errorf("read the stored variables: %w", err)
 	}
 	stored := map[string]compose.Stored{}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -272,7 +273,7 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 
 // outdated reports whether err is a conflict with a concurrent update.
 func outdated(err error) bool {
-	return err != nil && (model.KindOf(err) == model.Conflict || strings.Contains(err.Error(), "update out of sequence"))
+	return deploy.IsConflict(err) || err != nil && model.KindOf(err) == model.Conflict
 }
 
 // readAction reads which action a form is about, and what it says.

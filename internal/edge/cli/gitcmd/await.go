@@ -1,6 +1,7 @@
 package gitcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,18 +14,15 @@ import (
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
-const (
-	pollEvery = 250 * time.Millisecond
-	// outageTimeout is how long a wait tolerates a swarm without a leader, or a job that does not run.
-	outageTimeout = 30 * time.Second
-)
+// jobTimeout is how long a wait tolerates a job that does not run.
+const jobTimeout = 30 * time.Second
 
 // await returns the state of a stack once its job has completed the check that requested names, and prints the log of
 // its deployment meanwhile. It fails if that was replaced. If it has ended and the next one has begun, await returns
 // the later result.
 func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, *logFollower, error) {
 	shown, log := "", &logFollower{a: a, stack: requested.GetSource().GetStack()}
-	info, err := poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+	info, err := awaitStack(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
 		status := info.GetStatus()
 		isDeploying := status.GetState() == skepv1.GitStatus_DEPLOYING
 		isApplying := status.GetApply() != nil && !status.GetApply().GetEnded()
@@ -52,41 +50,33 @@ func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*ske
 
 // awaitPlan returns the state of a stack once it has the plan that requested names.
 func awaitPlan(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, error) {
-	return poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+	return awaitStack(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
 		return info.GetStatus().GetPlan().GetRequest() >= requested.GetPlanRequest(), nil
 	})
 }
 
-// poll reads the state of a stack until isDone accepts it or fails.
-func poll(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func(*skepv1.GitInfo) (bool, error)) (*skepv1.GitInfo, error) {
-	d, err := a.ConnectSwarm(ctx)
-	if err != nil {
-		return nil, err
+// awaitStack reads the state of a stack until isDone accepts it or fails, or until its job has not run for too long.
+func awaitStack(
+	ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func(*skepv1.GitInfo) (bool, error),
+) (*skepv1.GitInfo, error) {
+	if done, err := isDone(info); done || err != nil {
+		return info, err
 	}
-	stack := info.GetSource().GetStack()
-	unfinished := fmt.Sprintf("the swarm continues with the request for stack %s: `skep git ls %[1]s` shows its state", stack)
-	for fine := time.Now(); ; {
-		if done, err := isDone(info); done || err != nil {
-			return info, err
+	stack, jobRan := info.GetSource().GetStack(), time.Now()
+	var failure error
+	err := cmdutil.Poll(ctx, a, cmdutil.With((*skepclient.Client).ListGit, stack), func(list *skepv1.ListGitResponse) (done bool) {
+		info = list.GetStacks()[0]
+		if info.GetJobError() == "" {
+			jobRan = time.Now()
 		}
-		select {
-		case <-ctx.Done():
-			return nil, cmdutil.Unfinished(ctx.Err(), unfinished)
-		case <-time.After(pollEvery):
+		if done, failure = isDone(info); !done && failure == nil && time.Since(jobRan) > jobTimeout {
+			failure = fmt.Errorf("stack %s: %s", stack, info.GetJobError())
 		}
-		list, err := skepclient.New(d).ListGit(ctx, stack)
-		if err == nil {
-			info = list.GetStacks()[0]
-		}
-		switch isLate := time.Since(fine) > outageTimeout; {
-		case err != nil && (ctx.Err() != nil || isLate && deploy.Transient(err)):
-			return nil, cmdutil.Unfinished(cmdutil.Unreachable(d, err), unfinished)
-		case err != nil && !deploy.Transient(err):
-			return nil, cmdutil.Unreachable(d, err)
-		case info.GetJobError() != "" && isLate:
-			return nil, fmt.Errorf("stack %s: %s", stack, info.GetJobError())
-		case err == nil && info.GetJobError() == "":
-			fine = time.Now()
-		}
+		return done || failure != nil
+	})
+	if err != nil && (ctx.Err() != nil || deploy.Transient(err)) {
+		const unfinished = "the swarm continues with the request for stack %s: `skep git ls %[1]s` shows its state"
+		err = cmdutil.Unfinished(err, fmt.Sprintf(unfinished, stack))
 	}
+	return info, cmp.Or(err, failure)
 }

@@ -31,7 +31,7 @@ func applyVariables(ctx context.Context, a *cmdutil.App, stack string) error {
 		return err
 	}
 	log := &logFollower{a: a, stack: stack}
-	info, err := poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+	info, err := awaitStack(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
 		apply := info.GetStatus().GetApply()
 		if apply.GetRequest() < requested.GetSync() {
 			return false, nil

@@ -2,7 +2,6 @@ package servicecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 
@@ -18,9 +17,8 @@ import (
 // gitConnection returns the git connection of a stack, or nil if it has none.
 func gitConnection(ctx context.Context, skep *skepclient.Client, stack string) (*skepv1.GitInfo, error) {
 	list, err := skep.ListGit(ctx, stack)
-	response, _ := errors.AsType[*skepclient.Error](err)
 	switch {
-	case deploy.NotSupported(err), response != nil && response.StatusCode == http.StatusNotFound:
+	case deploy.NotSupported(err), deploy.HasStatus(err, http.StatusNotFound):
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("check whether stack %s follows a git branch: %w", stack, err)

@@ -3,7 +3,6 @@ package servicecmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -81,8 +80,7 @@ func serviceRows(ctx context.Context, d *client.Client, stack string) (rows [][]
 // lacksSummaries reports whether an error is that of an older manager or leader, or of a role that may read only
 // Docker's list.
 func lacksSummaries(err error) bool {
-	refusal, ok := errors.AsType[*skepclient.Error](err)
-	return ok && slices.Contains([]int{http.StatusNotFound, http.StatusNotImplemented, http.StatusForbidden}, refusal.StatusCode)
+	return deploy.NotSupported(err) || deploy.HasStatus(err, http.StatusNotFound) || deploy.HasStatus(err, http.StatusForbidden)
 }
 
 // dockerServiceRows is serviceRows from Docker's list and the overview of the whole swarm.

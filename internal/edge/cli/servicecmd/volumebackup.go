@@ -98,7 +98,7 @@ func noteLeftOut(ctx context.Context, a *cmdutil.App, status *skepv1.BackupStatu
 // awaitResult returns the result of the first attempt that began after a request.
 func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus, test bool) (result *skepv1.BackupResult, err error) {
 	said := ""
-	err = poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
+	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
 		var waiting string
 		if result, waiting = backups.ResultOf(list.GetSlots(), asked, test); waiting != "" && waiting != said {
 			a.Infof("%s", waiting)

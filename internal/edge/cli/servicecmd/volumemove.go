@@ -18,19 +18,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
-	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-const (
-	// pollInterval is how often the progress of a transfer or a backup is asked for.
-	pollInterval = 300 * time.Millisecond
-	// managerTimeout is how long the managers may fail to answer that.
-	managerTimeout = 2 * time.Minute
-	// startTimeout is how long a command waits for the tasks to be ready on the new copy.
-	startTimeout = 2 * time.Minute
-)
+// startTimeout is how long a command waits for the tasks to be ready on the new copy.
+const startTimeout = 2 * time.Minute
 
 func volumeMoveCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.MoveVolumeRequest)
@@ -150,7 +142,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 		return a.PrintResponse(t, nil)
 	}
 	live, switched, started := a.Live(), time.Time{}, t
-	err = poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
+	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
 		i := slices.IndexFunc(list.GetTransfers(), func(o *skepv1.VolumeTransfer) bool { return o.GetId() == t.GetId() })
 		if i < 0 {
 			t.Step, t.Error = skepv1.VolumeTransfer_FAILED, "another transfer has taken its place: see `skep volume ls`"
@@ -251,25 +243,4 @@ func transferProgress(t *skepv1.VolumeTransfer, exact bool) string {
 	}
 	return fmt.Sprintf("%s (sent %s; the data has %s)", transfers.State(t),
 		cmdutil.ByteSize(int64(copied)), cmdutil.ByteSize(int64(t.GetBytes())))
-}
-
-// poll repeats a request until done accepts its response. It outlasts a leader change.
-func poll[Response any](ctx context.Context, a *cmdutil.App, request cmdutil.Request[Response], done func(Response) bool) error {
-	d, err := a.Manager(ctx)
-	if err != nil {
-		return err
-	}
-	for answered := time.Now(); ; {
-		switch response, err := cmdutil.Send(ctx, d, request); {
-		case err == nil && done(response):
-			return nil
-		case err == nil:
-			answered = time.Now()
-		case !deploy.Transient(err) || time.Since(answered) > managerTimeout:
-			return err
-		}
-		if backoff.Sleep(ctx, pollInterval) != nil {
-			return context.Cause(ctx)
-		}
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,8 +15,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // This file has the parts of `skep backup` that concern the data of all services.
@@ -70,17 +67,7 @@ func (b *extraBackups) storeData(ctx context.Context, a *cmdutil.App) error {
 func awaitData(
 	ctx context.Context, a *cmdutil.App, pending []*skepv1.BackupStatus, ended func(*skepv1.BackupStatus, *skepv1.BackupResult),
 ) error {
-	for answered := time.Now(); len(pending) > 0; {
-		if backoff.Sleep(ctx, backupPollInterval) != nil {
-			return context.Cause(ctx)
-		}
-		list, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListBackupStatus)
-		if deploy.Transient(err) && time.Since(answered) < backupOutageTimeout {
-			continue
-		} else if err != nil {
-			return err
-		}
-		answered = time.Now()
+	return cmdutil.Poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
 		pending = slices.DeleteFunc(pending, func(asked *skepv1.BackupStatus) bool {
 			result, _ := backups.ResultOf(list.GetSlots(), asked, false)
 			if result != nil {
@@ -88,8 +75,8 @@ func awaitData(
 			}
 			return result != nil
 		})
-	}
-	return nil
+		return len(pending) == 0
+	})
 }
 
 func backupDismiss(a *cmdutil.App) *cobra.Command {

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 const (
@@ -88,7 +89,7 @@ func wake(spec *swarm.ServiceSpec) error {
 
 // change updates a service with f, and retries after a concurrent update.
 func change(ctx context.Context, api *client.Client, id string, f func(*swarm.ServiceSpec) error) error {
-	for attempt := 1; ; attempt++ {
+	return deploy.RetryConflict(ctx, func() error {
 		s, err := api.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
 		if err != nil {
 			return err
@@ -100,13 +101,8 @@ func change(ctx context.Context, api *client.Client, id string, f func(*swarm.Se
 		_, err = api.ServiceUpdate(ctx, id, client.ServiceUpdateOptions{
 			Version: s.Service.Version, Spec: spec, RegistryAuthFrom: swarm.RegistryAuthFromSpec,
 		})
-		if err == nil || attempt == 10 || !strings.Contains(err.Error(), "update out of sequence") {
-			return err
-		}
-		if err := pause(ctx, time.Duration(attempt)*20*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 func pause(ctx context.Context, d time.Duration) error {
