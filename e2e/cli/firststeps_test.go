@@ -196,7 +196,14 @@ func TestCommandLine(t *testing.T) {
 	m.onTerminal(t, "rm", "hello").says(t, "removed service hello_web", "removed service hello_ticker")
 	m.skep(t, "rm", "hello").fails(t, 1, "there is no stack hello")
 	m.skep(t, "ls").says(t, "no services: run some")
-	m.onTerminal(t, "down", "--data-root", m.path("data"), "--keep-data=false").says(t, "leaving the swarm",
+	if err := os.MkdirAll(m.path("data/volumes/photos/_data"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	unanswered := m.onTerminal(t, "down", "--data-root", m.path("data"), "--keep-data=false")
+	if unanswered.code != 1 || !strings.Contains(unanswered.out, "It deletes the volume photos.") {
+		t.Errorf("without an answer: %+v", unanswered)
+	}
+	m.onTerminal(t, "down", "--data-root", m.path("data"), "--keep-data=false", "--yes").says(t, "leaving the swarm",
 		"the node is stopped and "+m.path("data")+" is empty")
 	m.nothingLeft(t)
 	if entries, err := os.ReadDir(m.path("data")); err != nil || len(entries) > 0 {

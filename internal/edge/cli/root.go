@@ -70,6 +70,8 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a), gitcmd.Commands(a),
 		dockerHabits(), []*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
 	)...)
+	addAliases(root)
+	root.SetGlobalNormalizationFunc(normalizeFlag)
 	arrange(root)
 	listCommandsFirst(root)
 	a.CompleteArgs(root)
@@ -93,10 +95,6 @@ func flagError(c *cobra.Command, err error) error {
 			want = "true or false"
 		}
 		err = fmt.Errorf("invalid argument %q for --%s, which takes %s", number.Num, invalid.GetFlag().Name, want)
-	}
-	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && c.Name() == "deploy" &&
-		slices.Contains([]string{"c", "f", "file", "compose-file"}, unknown.GetSpecifiedName()) {
-		return fmt.Errorf("%w: name the files as arguments, as in `skep deploy compose.yaml`", err)
 	}
 	return fmt.Errorf("%w: see `%s --help`", err, c.CommandPath())
 }

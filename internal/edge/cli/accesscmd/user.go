@@ -121,7 +121,7 @@ whose token has all the claims can sign in with skep login. See skep sso --help.
   skep user add devs --role operator --stack shop --sso corp --claim groups=shop
 
   # Preview the user's access
-  skep user add alice --role operator --stack shop --dry-run
+  skep user add alice --role operator --stack shop --plan
 
   # Write the file on another machine
   skep user add ci --role operator --stack shop -o - | ssh ci 'docker context import swarm -'`,
@@ -144,7 +144,7 @@ whose token has all the claims can sign in with skep login. See skep sso --help.
 	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator, auditor or admin")
 	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().BoolVar(&selfRenew, "self-renew", false, selfRenewHelp)
-	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
+	c.Flags().BoolVar(&dry, "plan", false, "show which services the user would see, without adding the user")
 	sso.add(c)
 	file.flags(c)
 	return c

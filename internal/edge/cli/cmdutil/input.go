@@ -43,8 +43,8 @@ func DecodeText(in io.Reader) io.Reader {
 
 // AskSecret reads a line without echoing it on a terminal.
 func (a *App) AskSecret(prompt string) (string, error) {
-	if f, ok := a.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		a.Infof("%s", prompt)
+	if f, ok := a.In.(*os.File); ok && a.ReadsTerminal() {
+		_, _ = fmt.Fprintln(a.Err, prompt) // a failed prompt cannot be reported
 		text, err := term.ReadPassword(int(f.Fd()))
 		if err != nil {
 			return "", fmt.Errorf("read unlock key: %w", err)
@@ -67,9 +67,12 @@ func (a *App) Confirm(yes bool) error {
 }
 
 // Interactive reports whether a user can see a question and answer it.
-func (a *App) Interactive() bool {
+func (a *App) Interactive() bool { return a.ReadsTerminal() && TerminalWidth(a.Out) > 0 && !a.JSON }
+
+// ReadsTerminal reports whether standard input is a terminal.
+func (a *App) ReadsTerminal() bool {
 	f, ok := a.In.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd())) && TerminalWidth(a.Out) > 0 && !a.JSON
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // HasInput reports whether standard input is a file or a pipe with data. It reads none, which a script may still need.
@@ -89,12 +92,15 @@ func (a *App) HasInput() bool {
 	return info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 && hasUnread(f)
 }
 
-// Ask asks a question whose default answer is no.
+// Ask asks a question on standard error. The answer may be piped, and is no at the end of the input.
 func (a *App) Ask(question string) (yes bool, _ error) {
-	_, _ = fmt.Fprint(a.Out, question+" [y/N] ") // a failed prompt cannot be reported
+	_, _ = fmt.Fprint(a.Err, question+" [y/N] ") // a failed prompt cannot be reported
 	answer, err := bufio.NewReader(a.In).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, fmt.Errorf("read the answer: %w", err)
+	}
+	if !a.ReadsTerminal() { // which would have echoed the end of the line
+		_, _ = fmt.Fprintln(a.Err)
 	}
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes", nil

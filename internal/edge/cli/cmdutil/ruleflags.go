@@ -29,7 +29,7 @@ func (f RuleFlags) Add(c *cobra.Command) {
 		c.Flags().BoolVar(f.Warn, "warn", false, "do not enforce it, and warn about the services that it would affect")
 	}
 	if f.DryRun != nil {
-		c.Flags().BoolVar(f.DryRun, "dry-run", false, "show the effect without changing anything")
+		c.Flags().BoolVar(f.DryRun, "plan", false, "show the effect without changing anything")
 	}
 	c.PreRunE = func(c *cobra.Command, _ []string) error { // an unset variable in a script must not widen the scope
 		if f.Team != nil && *f.Team == "" && c.Flags().Changed("team") {

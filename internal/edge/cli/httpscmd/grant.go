@@ -44,8 +44,8 @@ func revokeCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "revoke HOST...",
 		Short: "Remove the grants of host names",
 		Long: `Remove the grants of host names, written as skep https ls shows them. The routes that depend on them
-end at once; --dry-run lists those. Certificates are not revoked.`,
-		Example: `  skep https revoke '*.shop.example.com' --dry-run`,
+end at once; --plan lists those. Certificates are not revoked.`,
+		Example: `  skep https revoke '*.shop.example.com' --plan`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			req.Hosts = given

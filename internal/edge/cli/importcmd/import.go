@@ -59,7 +59,7 @@ profiles. --back gives Docker all data that was written since.
 
 With --json the command prints the plan, and does nothing without --yes.`,
 		Example: `  # See what would be imported
-  skep import --dry-run
+  skep import --plan
 
   # Copy what can be copied while Docker is running
   skep import
@@ -81,7 +81,7 @@ With --json the command prints the plan, and does nothing without --yes.`,
 				return runProjects(c.Context(), a, slices.Concat(given, []string{""})[0], o)
 			}
 			if o.back && (o.StopSource || o.Start || o.Live || o.dryRun) {
-				return errors.New("--back cannot be combined with --dry-run, --stop-source, --start and --live")
+				return errors.New("--back cannot be combined with --plan, --stop-source, --start and --live")
 			}
 			var err error
 			if o.Nodes, err = parseNodes(o.nodes); err != nil {
@@ -90,7 +90,7 @@ With --json the command prints the plan, and does nothing without --yes.`,
 			return runImport(c.Context(), a, slices.Concat(given, []string{""})[0], o)
 		},
 	}
-	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would be done, and do nothing")
+	c.Flags().BoolVar(&o.dryRun, "plan", false, "show what would be done, and do nothing")
 	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
 	c.Flags().BoolVar(&o.StopSource, "stop-source", false, "stop the services on Docker first, so that their volumes can be copied")
 	c.Flags().BoolVar(&o.partial, "partial", false, "stop the services that can be migrated, even if others cannot yet")

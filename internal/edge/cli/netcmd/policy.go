@@ -32,7 +32,7 @@ service accepts only the clients listed in its skep.reach label:
 
 Entries are separated by commas. The skep.egress label restricts a service's egress.`,
 		Example: `  skep net policy
-  skep net policy close shop_default --dry-run
+  skep net policy close shop_default --plan
   docker service update --label-add skep.reach=web:5432 shop_db
   skep net policy close shop_default`,
 		Args: cmdutil.Args(0, 0),
@@ -65,7 +65,7 @@ are closed as well.
 
 Published ports stay reachable from outside. Tasks are moved off nodes that cannot enforce the policy:
 those running Docker Engine or an older version of Skep.`,
-		Example: `  skep net policy close shop_default --dry-run
+		Example: `  skep net policy close shop_default --plan
   skep net policy close --all`,
 		Args: someOrAll(req, &req.CloseAll),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -212,6 +212,6 @@ func printPolicies(a *cmdutil.App, answer *skepv1.ListNetPoliciesResponse, all b
 	}
 	if all && !closed && len(answer.GetOutward()) == 0 {
 		a.Infof("no network is closed and no egress rule is set; the label skep.egress of a service applies regardless. " +
-			"To see what closing a network would do: skep net policy close NETWORK --dry-run")
+			"To see what closing a network would do: skep net policy close NETWORK --plan")
 	}
 }

@@ -32,7 +32,7 @@ const (
 
 func downCommand(a *cmdutil.App) *cobra.Command {
 	var dataRoot, execRoot string
-	var keep bool
+	var keep, yes bool
 	c := &cobra.Command{
 		Use:   "down",
 		Short: "Stop the node on this host and all its containers",
@@ -41,7 +41,8 @@ bridge and firewall rules, its systemd unit and its docker context. The data is 
 skep up it is the same node of the same swarm, with its images, volumes and secrets.
 
 With --keep-data=false, the node first leaves its swarm. A manager is demoted first if other
-managers remain. The command then deletes everything in the data directory.
+managers remain. The command then deletes everything in the data directory. On a terminal, it first
+names the volumes and asks.
 
 If you started the daemon with skep daemon, stop it yourself. Then run this command with that
 daemon's --data-root and --exec-root to clean up what it left on the host.`,
@@ -58,13 +59,38 @@ daemon's --data-root and --exec-root to clean up what it left on the host.`,
 			if err := cmdutil.RequireRoot("stopping a node"); err != nil {
 				return err
 			}
+			if !keep && !yes && a.ReadsTerminal() {
+				if err := confirmDeletion(a, dataRoot); err != nil {
+					return err
+				}
+			}
 			return down(c.Context(), a, dataRoot, execRoot, keep)
 		},
 	}
 	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, even if skep.yaml sets it")
 	c.Flags().StringVar(&execRoot, "exec-root", daemonconfig.DefaultExecRoot, "exec directory of a daemon that skep up did not start")
 	c.Flags().BoolVar(&keep, "keep-data", true, "keep images, volumes and the state of the swarm; if false, leave the swarm and delete them")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
 	return c
+}
+
+// confirmDeletion asks before the data of a node is deleted. It reads the volumes from the disk, as the daemon may be down.
+func confirmDeletion(a *cmdutil.App, dataRoot string) error {
+	if !localfile.Exists(dataRoot) {
+		return nil
+	}
+	entries, err := os.ReadDir(filepath.Join(dataRoot, "volumes"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("list the volumes: %w", err)
+	}
+	text := "This deletes everything in " + dataRoot + ": the node's identity, its images, and any state and backups of the swarm."
+	for _, e := range entries {
+		if localfile.Exists(filepath.Join(dataRoot, "volumes", e.Name(), "_data")) {
+			text += "\nIt deletes the volume " + e.Name() + "."
+		}
+	}
+	_, _ = fmt.Fprintln(a.Err, text) // a failed prompt cannot be reported
+	return a.Confirm(false)
 }
 
 func down(unlimited context.Context, a *cmdutil.App, dataRoot, execRoot string, keep bool) error {

@@ -26,14 +26,14 @@ services run as they do on Docker:
   cap-drop=ALL       root in the container has no capabilities; cap-drop=NET_RAW,MKNOD drops only some
   userns             each task has its own user namespace: root in the container is not root on the node
 
-Defaults apply to new tasks; running tasks are not affected. Start with --dry-run, which lists the
+Defaults apply to new tasks; running tasks are not affected. Start with --plan, which lists the
 services that would change.
 
 A service's own settings, such as cap_add in its compose file, take precedence. The label
 skep.no-default=read-only exempts a service from a default; only admins can set the label while that
 default is in effect.`,
 		Example: `  # Which services would this change?
-  skep defaults set no-new-privileges read-only cap-drop=ALL --dry-run
+  skep defaults set no-new-privileges read-only cap-drop=ALL --plan
 
   # Set it for one stack, then for all
   skep defaults set no-new-privileges read-only --stack shop
@@ -65,7 +65,7 @@ func defaultsSetCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Set defaults",
 		Long: `Set defaults for the whole swarm, or for one team or stack, whose services then get both sets.
 Defaults apply to new tasks; running tasks are not affected.`,
-		Example:           `  skep defaults set no-new-privileges read-only --dry-run`,
+		Example:           `  skep defaults set no-new-privileges read-only --plan`,
 		Args:              cmdutil.Args(1, -1),
 		ValidArgsFunction: completeDefaults,
 		RunE: func(c *cobra.Command, given []string) error {
@@ -135,7 +135,7 @@ func changeDefaults(a *cmdutil.App, c *cobra.Command, req *skepv1.ChangeDefaults
 func printDefaults(a *cmdutil.App, r *skepv1.ListDefaultsResponse) error {
 	if len(r.GetDefaults()) == 0 {
 		a.Infof("No defaults: services run as Docker runs them. To see what a default would change, run:")
-		a.Infof("  skep defaults set no-new-privileges --dry-run")
+		a.Infof("  skep defaults set no-new-privileges --plan")
 		return nil
 	}
 	var rows [][]string

@@ -47,11 +47,11 @@ of each. In a stack with such a limit, every service therefore needs --limit-cpu
 constraints allow.
 
 Running tasks are never stopped. Services over the limit can stay or shrink, but not grow. With
---dry-run, the command changes nothing and shows which running services the limits would reject.`,
+--plan, the command changes nothing and shows which running services the limits would reject.`,
 		Example: `  skep limit set shop --cpus 4 --memory 8g --tasks 50 --ports 3
 
   # What would it refuse?
-  skep limit set shop --memory 2g --dry-run
+  skep limit set shop --memory 2g --plan
 
   # Remove the CPU limit
   skep limit set shop --cpus none`,
@@ -70,7 +70,7 @@ Running tasks are never stopped. Services over the limit can stay or shrink, but
 				}
 				switch {
 				case dry && len(answer.GetProblems()) == 0:
-					a.Infof("\nThe limits would refuse nothing that runs. Run the command without --dry-run to set them.")
+					a.Infof("\nThe limits would refuse nothing that runs. Run the command without --plan to set them.")
 				case dry:
 					a.Infof("\nThe limits would refuse this if it were created today:\n  %s", strings.Join(answer.GetProblems(), "\n  "))
 				case len(answer.GetProblems()) > 0 && !answer.GetWarn():

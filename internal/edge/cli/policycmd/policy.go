@@ -29,7 +29,7 @@ Only admins can change rules.
 export --all, plan and apply work on the swarm's whole policy: teams, users, limits, defaults, trusted keys
 and network rules too.`,
 		Example: `  # See which services a rule would affect, then set it
-  skep policy set no-floating-tags --dry-run
+  skep policy set no-floating-tags --plan
   skep policy set no-floating-tags
 
   # Test a compose file; no swarm is required
@@ -141,7 +141,7 @@ func policyTable(a *cmdutil.App, list []*skepv1.PolicyInfo) error {
 		return err
 	}
 	if !set {
-		a.Infof("\nno rule is set yet. To see which services one would affect: skep policy set no-floating-tags --dry-run")
+		a.Infof("\nno rule is set yet. To see which services one would affect: skep policy set no-floating-tags --plan")
 	}
 	return nil
 }

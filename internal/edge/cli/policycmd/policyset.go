@@ -37,7 +37,7 @@ swarm's.
 Existing services keep running, and the command lists those that violate the rule. They can still be
 scaled and updated, unless the update itself violates the rule.`,
 		Example: `  # Preview which services it would affect
-  skep policy set limits-required memory --dry-run
+  skep policy set limits-required memory --plan
 
   skep policy set allowed-registries registry.example.com docker.io/library
   skep policy set no-bind-mounts /srv/data --except monitoring
@@ -74,7 +74,7 @@ func rulePrinter(a *cmdutil.App, dry bool, team string, names ...string) func([]
 			a.Infof("team %s has no setting of %s", team, strings.Join(names, ", "))
 		}
 		if dry {
-			a.Infof("nothing was changed: run the command without --dry-run to do so")
+			a.Infof("nothing was changed: run the command without --plan to do so")
 		}
 		return nil
 	}

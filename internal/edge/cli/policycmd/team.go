@@ -39,7 +39,7 @@ limit, unless --task-cpus and --task-memory give them one.`,
 		Long: `Change the settings of a team. Those that you omit are unchanged. A repeatable flag replaces the whole
 list, and the value none removes a setting. Running tasks are not stopped; the command lists those
 that violate the result.`,
-		Example: `  skep team set shop --memory 16g --dry-run
+		Example: `  skep team set shop --memory 16g --plan
   skep team set shop --stack shop --stack search --node none`,
 	}))
 	return c
@@ -121,7 +121,7 @@ func teamRmCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Remove a team and its rules",
 		Long: `Remove a team and the rules for it. Its services keep running. The command fails while the team has
 members, or if its objects would pass to the owner of a stack with a shorter name.`,
-		Example: `  skep team rm shop --dry-run`,
+		Example: `  skep team rm shop --plan`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			req.Team = &skepv1.Team{Name: given[0]}

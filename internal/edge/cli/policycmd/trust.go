@@ -33,7 +33,7 @@ apply to docker run. Without rules, any image can run.`,
   cosign sign --key cosign.key registry.example/shop/web@sha256:...
 
   # See what would be refused, then switch it on
-  skep trust add 'registry.example/shop/*' --key cosign.pub --dry-run
+  skep trust add 'registry.example/shop/*' --key cosign.pub --plan
   skep trust add 'registry.example/shop/*' --key cosign.pub`,
 	}
 	c.AddCommand(trustAddCommand(a), trustLsCommand(a), trustRmCommand(a), trustCheckCommand(a))
@@ -57,8 +57,8 @@ team or stack apply in addition to the swarm's.
 
 A key is a public key in a PEM file. A signature from any one of the keys is enough. If the rule
 already exists, the keys are added to it. Running tasks are not affected. New tasks of services with
-unsigned images stay pending, and the command lists these services: try --dry-run first.`,
-		Example: `  skep trust add 'registry.example/shop/*' --key cosign.pub --dry-run
+unsigned images stay pending, and the command lists these services: try --plan first.`,
+		Example: `  skep trust add 'registry.example/shop/*' --key cosign.pub --plan
   skep trust add 'registry.example/shop/*' --key cosign.pub
 
   # Require a signature for all images except Docker's official library
@@ -107,7 +107,7 @@ func trustRmCommand(a *cmdutil.App) *cobra.Command {
 not affected. New tasks of services whose images are signed only with that key stay pending,
 including replacements for tasks that exit, and the command lists these services. Sign their images
 with another key, then run skep restart SERVICE for each.`,
-		Example: `  skep trust rm 'registry.example/shop/*' --key old.pub --dry-run
+		Example: `  skep trust rm 'registry.example/shop/*' --key old.pub --plan
   skep trust rm 'registry.example/shop/*'`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {

@@ -125,12 +125,13 @@ promotion is due at least a minute before the timeout.`,
 		Args:        cmdutil.Args(0, -1),
 		Annotations: map[string]string{cmdutil.InterruptGrace: (deploy.CancelTimeout + time.Second).String()},
 		RunE: func(c *cobra.Command, given []string) error {
-			o.compose.Files, o.compose.Env = given, a.Environ()
+			o.compose.Files, o.compose.Env = append(o.compose.Files, given...), a.Environ()
 			o.NoCopyFiles = c.Flags().Changed("copy-files") && !o.CopyFiles
 			o.Timeout = cmdutil.ExplicitTimeout(c, o.Timeout)
 			return runDeploy(c.Context(), a, o)
 		},
 	}
+	addFileFlags(c, &o.compose.Files)
 	c.Flags().BoolVarP(&o.Waits, "wait", "w", false, "wait until all tasks run, and fail if they do not")
 	c.Flags().StringVar(&o.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
@@ -163,6 +164,17 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().BoolVar(&o.SkipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
 	addJobFlags(c, &o)
 	return c
+}
+
+// addFileFlags adds the hidden flags with which Compose and docker stack deploy name the files.
+func addFileFlags(c *cobra.Command, files *[]string) {
+	for name, shorthand := range map[string]string{"file": "f", "compose-file": "c"} {
+		c.Flags().FuncP(name, shorthand, "compose file (repeatable)", func(path string) error {
+			*files = append(*files, path)
+			return nil
+		})
+		c.Flags().Lookup(name).Hidden = true
+	}
 }
 
 // addJobFlags adds the hidden flags that the job of `skep git` sets.

@@ -55,6 +55,7 @@ command talks to. The subcommands add, change, upgrade and remove nodes, and ske
 			return a.Table([]string{"ID", "NODE", "ROLE", "STATE", "AVAILABILITY", "ADDRESS", "ENGINE", ""}, rows)
 		},
 	}
+	nodes.AddCommand(&cobra.Command{Use: "ls", Short: nodes.Short, Hidden: true, Args: nodes.Args, RunE: nodes.RunE})
 	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a), nodesUpgradeCommand(a),
 		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a), nodesDefaultsCommand(a),
 		nodesDismissCommand(a))
