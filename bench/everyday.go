@@ -210,7 +210,11 @@ func (l *everydayLab) commands(ctx context.Context, op operation, round int) []c
 }
 
 func (b *bench) addOperation(op operation, times map[string][]float64) {
-	b.compare("everyday, "+op.name, ">= 1.2", "ms", times, lessIsBetter)
+	wanted := ">= 1.2"
+	if op.name == "cached build" { // both engines run BuildKit
+		wanted = ""
+	}
+	b.compare("everyday, "+op.name, wanted, "ms", times, lessIsBetter)
 	if own := times[skepInMemory]; own != nil {
 		b.add(row{op.name + ", data root in memory", ratio(times[dockerEngine], own), "x", spread(own) + " ms", ""})
 	}

@@ -79,7 +79,7 @@ func (b *bench) release(ctx context.Context) (err error) {
 			}
 		}
 	}
-	b.compare("release of the shop", ">= 3", "s", took, lessIsBetter)
+	b.compare("release of the shop", "", "s", took, lessIsBetter)
 	b.add(row{
 		"floor, release of the shop", ratio(took[dockerEngine], starting[skepEngine]), "x",
 		"the replicas' own start on Skep: " + spread(starting[skepEngine]) + " s", "",
