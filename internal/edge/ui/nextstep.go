@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -113,7 +114,10 @@ func (s situation) isBrokenByDeployment() bool {
 	d := s.deployments[at]
 	hasNoVerdict := d.GetState() == deployments.TimedOut || d.GetState() == deployments.Stopped
 	return hasNoVerdict && s.isDown() || slices.ContainsFunc(s.deployments, func(d *skepv1.DeploymentSummary) bool {
-		return deployments.BrokenText(d) != ""
+		isUnchanged := slices.ContainsFunc(history.ChangesOf(s.s, s.stack, deployments.Revisions(d)), func(c history.Change) bool {
+			return slices.Contains(d.GetBroken(), c.Name)
+		})
+		return deployments.BrokenText(d) != "" && (isUnchanged || slices.ContainsFunc(s.problems, ofServices(d.GetBroken()...)))
 	})
 }
 

@@ -136,6 +136,11 @@ func TestStepAfterWrongVariable(t *testing.T) {
 	b.wantMain(t, "Return PASSWORD to the previous value", stackPage, pageOfOne)
 	set("right", "wrong")
 	b.wantMain(t, "Edit", stackPage)
+
+	b.release(t, history.Author{Who: "cn=ann", Message: "Fourth"}, "WORKERS=1")
+	b.release(t, history.Author{Who: "cn=ann", Message: "Fifth"}, "WORKERS=2") // as in the variable OTHER
+	b.release(t, history.Author{Who: history.AutomaticRollback, Message: history.RollbackMessage}, "WORKERS=1")
+	b.wantMain(t, "Edit", stackPage)
 }
 
 func TestCancel(t *testing.T) {

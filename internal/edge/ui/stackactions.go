@@ -50,10 +50,15 @@ func planEdit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err != nil {
 		return p, model.Wrap(model.Invalid, err, "read the file")
 	}
+	undone, err := c.undoneMigrations(name, base, edited)
+	if err != nil {
+		return p, err
+	}
 	if err := current.Merge(base, edited); err != nil {
 		return p, err
 	}
-	o := deploy.Options{Prune: prune.checked(), KeepImages: true, SkipBackup: fileBacksUpFirst(edited) && p.offerSkipBackup(form)}
+	o := deploy.Options{Prune: prune.checked(), KeepImages: true, Except: undone}
+	o.SkipBackup = fileBacksUpFirst(edited) && p.offerSkipBackup(form)
 	if err := c.planStack(ctx, p, edited, uploads, o); err != nil {
 		return p, err
 	}

@@ -3,12 +3,14 @@ package ui
 import (
 	"fmt"
 	"net/url"
+	reflect "reflect"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -22,7 +24,7 @@ const skipBackupField, skipBackupFlag = "skipbackup", "--skip-backup"
 // label, although no service has it yet.
 func backsUpFirst(s *store.Snapshot, stack string) bool {
 	for service := range s.ServicesOfStack(stack) {
-		if service.GetSpec().GetAnnotations().GetLabels()[volumespec.BeforeDeployLabel] == "true" {
+		if backups.AsksBeforeDeploy(service.GetSpec().GetAnnotations().GetLabels()) {
 			return true
 		}
 	}
@@ -31,7 +33,21 @@ func backsUpFirst(s *store.Snapshot, stack string) bool {
 
 // fileBacksUpFirst does the same for a compose file.
 func fileBacksUpFirst(stack *compose.Stack) bool {
-	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return s.Spec.Labels[volumespec.BeforeDeployLabel] == "true" })
+	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return backups.AsksBeforeDeploy(s.Spec.Labels) })
+}
+
+// undoneMigrations returns the migrations that a restore has undone, and that an edit leaves as they are. They still have
+// the version that damaged the data, and must not run again.
+func (c *caller) undoneMigrations(stack string, base, edited *compose.Stack) ([]string, error) {
+	at, err := c.follow()
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(deployments.Reruns(at.Snapshot(), stack), func(name string) bool {
+		isNamed := func(s compose.Service) bool { return s.Spec.Name == name }
+		before, after := slices.IndexFunc(base.Services, isNamed), slices.IndexFunc(edited.Services, isNamed)
+		return before < 0 || after < 0 || !reflect.DeepEqual(base.Services[before].Spec, edited.Services[after].Spec)
+	}), nil
 }
 
 // offerSkipBackup adds the checkbox to a plan that has its command, and returns its value.

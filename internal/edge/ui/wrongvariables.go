@@ -30,7 +30,7 @@ func rolledBackVariables(s *store.Snapshot, stack string) (names []string) {
 			}
 		}
 		for name, previous := range variables.PreviousValues(stored) {
-			if hasReturnedTo(left, running, stored.GetValues()[name], previous) {
+			if hasReturnedTo(left, running, name, stored.GetValues()[name], previous) {
 				names = append(names, name)
 			}
 		}
@@ -38,13 +38,16 @@ func rolledBackVariables(s *store.Snapshot, stack string) (names []string) {
 	return sortedSet(names)
 }
 
-// hasReturnedTo reports whether a container's environment or command has a previous value in place of a value.
-func hasReturnedTo(left, running *api.ContainerSpec, value, previous string) bool {
+// hasReturnedTo reports whether a container's environment or command has a previous value in place of a value. A
+// common value, such as "true", counts only under the name of its variable.
+func hasReturnedTo(left, running *api.ContainerSpec, name, value, previous string) bool {
+	isCommon := len(value) < 4 || value == "true" || value == "false"
 	was := slices.Concat(left.GetEnv(), left.GetCommand(), left.GetArgs())
 	is := slices.Concat(running.GetEnv(), running.GetCommand(), running.GetArgs())
 	return slices.ContainsFunc(was, func(setting string) bool {
 		at := strings.LastIndex(setting, value)
-		return at >= 0 && !slices.Contains(is, setting) && slices.Contains(is, setting[:at]+previous+setting[at+len(value):])
+		isOfVariable := at >= 0 && (!isCommon || setting == name+"="+value)
+		return isOfVariable && !slices.Contains(is, setting) && slices.Contains(is, setting[:at]+previous+setting[at+len(value):])
 	})
 }
 
