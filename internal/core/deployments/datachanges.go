@@ -66,6 +66,11 @@ func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *sk
 	c = proto.CloneOf(c)
 	c.DeploymentId, c.At = run.GetId(), timestamppb.New(tx.Now())
 	h := cmp.Or(Histories().Get(s, stack), new(skepv1.DeploymentHistory))
+	for _, d := range h.GetSummaries() {
+		if IsRegressed(s, d, tx.Now()) { // this is its fix, so the new backup may have its damage
+			markUndone(h, Revisions(d), 0)
+		}
+	}
 	c.Revision = lastWorking(history.OfStack(s, stack), h)
 	for _, d := range h.GetSummaries() {
 		if d.GetDeploymentId() == run.GetId() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -89,6 +90,7 @@ func wayBack(s *store.Snapshot, stack string, series []*skepv1.DataChange, revis
 	}
 	w.Text = "The data from before the migration is in " + strings.Join(names, " and ") + ". These steps return to it, " +
 		"and all writes since then are lost."
+	w.Notes = append(w.Notes, sc.manualSteps(series)...)
 	stops := sc.stopCommands(series)
 	if len(stops) > 0 {
 		w.Steps = append(w.Steps, &skepv1.WayBackStep{Title: "stop the writers", Commands: stops})
@@ -141,7 +143,12 @@ func (sc *scope) selector(b *skepv1.DeploymentBackup) string {
 
 func (sc *scope) restoreCommand(b *skepv1.DeploymentBackup) string {
 	name := sc.selector(b)
-	switch selection := fmt.Sprintf("%s --backup %.8s", name, b.GetSnapshot()); {
+	selection := fmt.Sprintf("%s --backup %.8s", name, b.GetSnapshot())
+	isOnTarget := func(slot backups.Slot) bool { return slot.Target.GetName() == b.GetTarget() }
+	if b.GetTarget() != "" && !slices.ContainsFunc(backups.Take(sc.s).SlotsOf(b.GetService()), isOnTarget) {
+		selection += " --from " + b.GetTarget() // the release has changed the target
+	}
+	switch {
 	case b.GetDump():
 		return "skep volume dump " + selection + " -o " + name + ".dump"
 	case b.GetHasDirectories():
@@ -160,6 +167,9 @@ func (sc *scope) stopCommands(series []*skepv1.DataChange) (commands []string) {
 			keepsRunning[b.GetService()] = !slices.Contains(upgraded(series), b.GetService())
 		}
 	}
+	if job := deployments.RunningJob(sc.s, sc.Stack); job != "" { // it would continue on the restored data
+		commands = append(commands, "skep rm --service "+job)
+	}
 	var scaled []string
 	for _, name := range slices.Sorted(maps.Keys(sc.services)) {
 		switch spec := sc.services[name].GetSpec(); {
@@ -176,6 +186,25 @@ func (sc *scope) stopCommands(series []*skepv1.DataChange) (commands []string) {
 		commands = append(commands, "skep scale "+strings.Join(scaled, " "))
 	}
 	return commands
+}
+
+// manualSteps names the services for which the steps have no command.
+func (sc *scope) manualSteps(series []*skepv1.DataChange) (notes []string) {
+	for _, name := range slices.Sorted(maps.Keys(sc.services)) {
+		isDumpOfUpgrade := slices.ContainsFunc(series, func(c *skepv1.DataChange) bool {
+			return slices.Contains(c.GetUpgraded(), name) && slices.ContainsFunc(c.GetBackups(), func(b *skepv1.DeploymentBackup) bool {
+				return b.GetDump() && b.GetService() == name
+			})
+		})
+		switch {
+		case workload.Scheduled(sc.services[name].GetSpec()):
+			notes = append(notes, "The scheduled job "+name+" is not stopped: take these steps between its runs.")
+		case isDumpOfUpgrade:
+			notes = append(notes, "Service "+name+" has a new image: roll it back before you load the dump, "+
+				"and give it an empty volume if that image has converted its files.")
+		}
+	}
+	return notes
 }
 
 // upgraded returns the services with a new image whose files are restored.

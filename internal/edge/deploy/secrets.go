@@ -170,11 +170,13 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 	}
 }
 
-// afterNewSecrets adds to the error of a deployment which secrets it has changed. A timeout says nothing about them,
-// and after a refusal no service has them.
+// afterNewSecrets adds to the error of a deployment which secrets it has changed. A timeout says nothing about them.
 func (p *Deployment) afterNewSecrets(err error) error {
-	if err == nil || len(p.newSecrets) == 0 || StateOf(err) == deployments.TimedOut || StateOf(err) == deployments.Refused {
+	if err == nil || len(p.newSecrets) == 0 || StateOf(err) == deployments.TimedOut {
 		return err
+	}
+	if StateOf(err) == deployments.Refused {
+		return fmt.Errorf("%w\nthe new value of %s is stored, but no service has it yet", err, strings.Join(p.newSecrets, ", "))
 	}
 	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file or variable, and deploy again",
 		err, strings.Join(p.newSecrets, ", "))

@@ -402,6 +402,8 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		case t.rollback: // which neither runs a job that it keeps, nor leaves a rollout paused
 		case r.GetAbandoned():
 			step.Note = "it is unchanged, but runs again, because its last deployment has failed"
+		case slices.Contains(deployments.Reruns(t.before, t.stack), name):
+			step.Note = "it is unchanged, but runs again, because the data may be from before its last run"
 		case r.GetPaused():
 			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}

@@ -126,3 +126,11 @@ func TestKeptSnapshots(t *testing.T) {
 		}
 	}
 }
+
+func TestWayBackFromTheFixOfAnUnstableRelease(t *testing.T) {
+	s := newShop(t)
+	d := s.migrate("2", true, false)
+	d.Regression = &skepv1.Regression{Services: []string{"shop_web"}, LastAt: d.GetEnded()}
+	s.write(func(tx *store.Tx) error { return core.PutSummary(tx, rand.Reader, d) })
+	s.wantParts(s.wayBackOf(s.migrate("3", false, false)), "--backup before3", "--backup before2", "skep rollback shop 1")
+}
