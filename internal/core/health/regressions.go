@@ -140,7 +140,7 @@ func (e *evaluation) regressionProblem(d *skepv1.DeploymentSummary) *skepv1.Prob
 		Subject: "stack " + stack, Stack: stack, DeploymentId: d.GetId(), Command: "skep deployments " + stack + " " + deployments.ShortID(d),
 	}
 	p.Text = fmt.Sprintf("stack %s: %s. Likely cause: %s. Deploy a fix", stack, r.GetText(), deployments.Credit(d))
-	if command := rollback.Advise(e.State, rollback.Request{Stack: stack, Revision: d.GetRevision()}).Command(); command != "" {
+	if command := rollback.AdviseAfterRegression(e.State, d).Command(); command != "" {
 		p.Text, p.Command = p.GetText()+orRun(command), command
 	}
 	return p

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -52,6 +54,21 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool { return step.Stays && hasFailed(s, step.Service) })
 		if !sc.isRolledBack() || keepsFailure { // what has changed stays, and an earlier release is not what has worked last
 			break
+		}
+	}
+	return Advice{}
+}
+
+// AdviseAfterRegression returns the rollback of an unstable deployment. If later ones have changed the stack, only a
+// service that has crashed returns, so that their changes stay.
+func AdviseAfterRegression(s *store.Snapshot, d *skepv1.DeploymentSummary) Advice {
+	isLater := func(other *skepv1.DeploymentSummary) bool { return other.GetRevision() > d.GetRevision() }
+	if !slices.ContainsFunc(deployments.Summaries(s, d.GetStack()), isLater) {
+		return Advise(s, Request{Stack: d.GetStack(), Revision: d.GetRevision()})
+	}
+	for _, c := range deployments.Suspects(s, d) {
+		if r := d.GetRegression(); !r.GetOfRoute() && slices.Contains(r.GetServices(), c.Name) {
+			return Advise(s, Request{Service: c.Service})
 		}
 	}
 	return Advice{}

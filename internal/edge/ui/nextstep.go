@@ -90,12 +90,14 @@ func (s situation) advisedReturn() (step span, exists bool) {
 			changes = append(changes, p.GetChange())
 		}
 	}
-	req := rollback.Request{Stack: s.stack}
-	unstable := deployments.Select(s.deployments, s.problemWith(problemcode.ReleaseUnstable).GetDeploymentId())
-	req.Revision = unstable.GetRevision()
+	if unstable := deployments.Select(s.deployments, s.problemWith(problemcode.ReleaseUnstable).GetDeploymentId()); unstable != nil {
+		if advice := rollback.AdviseAfterRegression(s.s, unstable); advice.Revision != 0 {
+			return s.returnButton(kindOf(advice, s.stack), advice), true
+		}
+	}
 	blamesSeveral := slices.ContainsFunc(changes, func(c *skepv1.ProblemChange) bool { return c.GetService() != changes[0].GetService() })
-	if unstable != nil || blamesSeveral || s.isBrokenByDeployment() {
-		if advice := rollback.Advise(s.s, req); advice.Revision != 0 {
+	if blamesSeveral || s.isBrokenByDeployment() {
+		if advice := rollback.Advise(s.s, rollback.Request{Stack: s.stack}); advice.Revision != 0 {
 			return s.returnButton("stack", advice), true
 		}
 	}
@@ -181,6 +183,14 @@ func (s situation) deploymentStep(d *skepv1.DeploymentSummary) span {
 // isLastChange reports whether no later deployment has changed a service.
 func (s situation) isLastChange(d *skepv1.DeploymentSummary) bool {
 	return !slices.ContainsFunc(s.deployments, func(other *skepv1.DeploymentSummary) bool { return other.GetRevision() > d.GetRevision() })
+}
+
+// kindOf returns what a rollback in a stack returns, for returnButton.
+func kindOf(a rollback.Advice, stack string) string {
+	if a.Name == stack {
+		return "stack"
+	}
+	return "service"
 }
 
 func adviceOf(c *skepv1.ProblemChange) rollback.Advice {

@@ -134,3 +134,14 @@ func TestWayBackFromTheFixOfAnUnstableRelease(t *testing.T) {
 	s.write(func(tx *store.Tx) error { return core.PutSummary(tx, rand.Reader, d) })
 	s.wantParts(s.wayBackOf(s.migrate("3", false, false)), "--backup before3", "--backup before2", "skep rollback shop 1")
 }
+
+func TestUnstableReleaseKeepsLaterOnes(t *testing.T) {
+	s := newShop(t)
+	d := s.migrate("2", true, false)
+	d.Regression = &skepv1.Regression{Services: []string{"shop_web"}}
+	s.wantParts(rollback.AdviseAfterRegression(s.state.View(), d).Command(), "skep rollback shop 1")
+	s.write(func(tx *store.Tx) error {
+		return core.PutSummary(tx, rand.Reader, &skepv1.DeploymentSummary{Id: "later", Stack: "shop", Revision: d.GetRevision() + 1})
+	})
+	s.wantParts(rollback.AdviseAfterRegression(s.state.View(), d).Command(), "skep rollback shop_web 1")
+}
