@@ -81,7 +81,7 @@ func TestBackupBeforeMigration(t *testing.T) {
 		}
 	}
 	wantSteps("skep rollback shop --plan", "backup "+first+" of shop_db (")
-	out = f.WantFailure(t, release(drop+";", "note"), "made backup", "If only the last attempt", "--backup "+first+"\n")
+	out = f.WantFailure(t, release(drop+";", "note"), "made backup", "If the damage began with", "--backup "+first+"\n")
 	wantSteps("skep deployments shop last", "before it: backup")
 	if out := f.Sh(t, printedSteps(t, out)); strings.Contains(out, "are lost") {
 		t.Error("the rollback advises the restore again")

@@ -69,6 +69,9 @@ func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *sk
 	for _, d := range h.GetSummaries() {
 		if IsRegressed(s, d, tx.Now()) { // this is its fix, so the new backup may have its damage
 			markUndone(h, Revisions(d), 0)
+			if fixed := changeOf(h, d.GetDeploymentId()); fixed != nil {
+				fixed.Succeeded = false
+			}
 		}
 	}
 	c.Revision = lastWorking(history.OfStack(s, stack), h)
@@ -122,11 +125,13 @@ func isAccepted(c *skepv1.DataChange) bool { return c.GetAcceptedRevision() != 0
 // dropUnkept removes the snapshots that retention may delete. Their changes stay, because later backups contain them.
 func dropUnkept(h *skepv1.DeploymentHistory, now time.Time) {
 	newer := len(slices.DeleteFunc(slices.Clone(h.GetDataChanges()), func(c *skepv1.DataChange) bool { return !hasSnapshots(c) }))
-	isFirst := true
+	isFirst, hasFailed := true, false
 	for _, c := range h.GetDataChanges() {
-		precedesFailure := isFirst && c.GetBegun() && (!c.GetSucceeded() || c.GetUndone())
+		precedesFailure := c.GetBegun() && (!c.GetSucceeded() && !hasFailed || isFirst && c.GetUndone())
 		if c.GetBegun() {
-			isFirst = isAccepted(c) || isRestored(c) || isFirst && !hasSnapshots(c)
+			endsSeries := isAccepted(c) || isRestored(c)
+			isFirst = endsSeries || isFirst && !hasSnapshots(c)
+			hasFailed = !endsSeries && (hasFailed || !c.GetSucceeded() && hasSnapshots(c))
 		}
 		if !hasSnapshots(c) {
 			continue
@@ -164,6 +169,19 @@ func OpenChanges(s *store.Snapshot, stack string, undone []uint64, restored uint
 		c.Backups = slices.DeleteFunc(c.Backups, func(b *skepv1.DeploymentBackup) bool { return b.GetRestoredBy() != "" })
 	}
 	return list
+}
+
+// LastRestored returns the last change of a stack that has begun, if a restore has undone it, and otherwise nil.
+func LastRestored(s *store.Snapshot, stack string) *skepv1.DataChange {
+	for _, c := range slices.Backward(Histories().Get(s, stack).GetDataChanges()) {
+		if c.GetBegun() {
+			if isRestored(c) && len(c.GetBackups()) > 0 {
+				return c
+			}
+			break
+		}
+	}
+	return nil
 }
 
 func openSeries(h *skepv1.DeploymentHistory) (list []*skepv1.DataChange) {

@@ -60,6 +60,9 @@ func verdictText(d *skepv1.DeploymentSummary, now time.Time) string {
 	if cause != "" {
 		cause = ". Cause: " + cause
 	}
+	if len(d.GetBackups()) > 0 && d.GetRevision() != 0 && deployments.IsFailure(d.GetState()) {
+		cause += ". No data was rolled back: if a migration has damaged some, the record names the backup and the steps"
+	}
 	return truncate(deployments.Headline(d, now), maxText-len(cause)) + cause
 }
 

@@ -19,7 +19,7 @@ import (
 func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 	record := new(skepv1.NotifyRecord)
 	for _, c := range []struct {
-		minute            time.Duration
+		minute            int
 		service           string
 		ofNode, announced bool
 	}{
@@ -31,7 +31,7 @@ func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 		{61, "web", false, true},
 		{62, "web", true, false},
 	} {
-		now := time.Unix(1e9, 0).Add(c.minute * time.Minute)
+		now := time.Unix(1e9, 0).Add(time.Duration(c.minute) * time.Minute)
 		tx := store.Begin(store.Empty(), 1, now)
 		kill := timeline.Entry{Index: 1000, Event: &skepv1.Event{
 			Type: "task-failed", Service: c.service, Count: 1, Time: timestamppb.New(now), Text: lifecycle.OutOfMemory(1<<20, c.ofNode),

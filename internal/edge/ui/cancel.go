@@ -120,7 +120,8 @@ func planStopJob(ctx context.Context, c *caller, form url.Values) (*plan, error)
 func (c *caller) stopJob(s *store.Snapshot, p *plan, job string) func(context.Context) (string, error) {
 	service := s.Service(s.IDByName(model.Services, job))
 	p.Seen += fmt.Sprint(" ", service.GetId(), " ", service.GetSpecVersion().GetIndex())
-	p.Warning = "An interrupted migration may leave a part of its changes. Read the logs of " + job + " first: they go with its service."
+	p.Warning = "An interrupted migration may leave a part of its changes. Read the logs of " + job + " first: they go with its service. " +
+		"Its query may continue in the database and hold locks: if requests hang, restart the database."
 	p.Lines = append(p.Lines, planfmt.Line{Text: "remove service " + job, More: []string{"the next deployment creates and runs it again"}})
 	return func(ctx context.Context) (string, error) {
 		_, err := c.ServiceRemove(ctx, service.GetId(), client.ServiceRemoveOptions{})

@@ -82,7 +82,7 @@ func TestWayBackPrecedesTheFirstAttempt(t *testing.T) {
 	s.wantParts(s.wayBackOf(s.migrate("2", false, false)), append([]string{"before2 of shop_db (", "old)", "are lost"}, steps...)...)
 	s.wantParts(s.returnTo(0), steps...)
 	second := s.migrate("3", false, false)
-	s.wantParts(s.wayBackOf(second), append([]string{"If only the last attempt", "--backup before3`"}, steps...)...)
+	s.wantParts(s.wayBackOf(second), append([]string{"If the damage began with deployment 3", "--backup before3`"}, steps...)...)
 
 	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
 	s.wantParts(s.wayBackOf(second))
@@ -120,8 +120,8 @@ func TestKeptSnapshots(t *testing.T) {
 	for i, succeeds := range []bool{true, false, false, true, true, true, true} {
 		s.migrate(string(rune('2'+i)), succeeds, false)
 	}
-	for days, want := range map[time.Duration]string{6: "before3 before6 before7 before8", 8: ""} {
-		if got := strings.Join(core.KeptSnapshots(s.state.View(), "shop", time.Now().Add(days*24*time.Hour)), " "); got != want {
+	for days, want := range map[int]string{6: "before3 before6 before7 before8", 8: ""} {
+		if got := strings.Join(core.KeptSnapshots(s.state.View(), "shop", time.Now().AddDate(0, 0, days)), " "); got != want {
 			t.Errorf("after %d days: got %q, want %q", days, got, want)
 		}
 	}
@@ -144,4 +144,23 @@ func TestUnstableReleaseKeepsLaterOnes(t *testing.T) {
 		return core.PutSummary(tx, rand.Reader, &skepv1.DeploymentSummary{Id: "later", Stack: "shop", Revision: d.GetRevision() + 1})
 	})
 	s.wantParts(rollback.AdviseAfterRegression(s.state.View(), d).Command(), "skep rollback shop_web 1")
+}
+
+func TestWayBackSkipsEarlierIncidents(t *testing.T) {
+	s := newShop(t)
+	s.migrate("2", true, false)
+	s.returnTo(1)
+	s.migrate("3", false, false)
+	s.returnTo(1)
+	d := s.migrate("4", false, false)
+	s.wantParts(s.wayBackOf(d), "before deployment 3 is in backup before3", "--backup before4`", "--backup before2`", "--backup before3\n")
+
+	s.wantParts(s.wayBackOf(d), "skep rm --service shop_migrate\n") // which still runs
+	_, err := s.ops.RemoveService(s.ctx, &api.RemoveServiceRequest{ServiceId: s.service("migrate").GetId()})
+	s.check(err)
+	for _, name := range []string{"web", "worker"} {
+		s.edit(name, func(spec *api.ServiceSpec) { spec.GetReplicated().Replicas = 0 })
+	}
+	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
+	s.wantParts(s.wayBackOf(d), "has been restored", "skep rollback shop ")
 }
