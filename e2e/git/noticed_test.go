@@ -99,7 +99,7 @@ func TestRouteBehindProxy(t *testing.T) {
 	proxy := service("proxy", `entrypoint: [sh, -c, "exec busybox nc -ll -p 80 -e busybox nc web 80"], init: true`, route)
 	f.Push(t, "Start", "compose.yaml", "services:\n"+proxy+service("web", works, ""))
 	f.Want(t, "skep https enable; skep git add shop "+url+credentials, "deployed")
-	get := "ip netns exec skep-" + f.Swarm.Name + "-m1 " +
+	get := "ip netns exec skep-" + f.Name + "-m1 " +
 		`curl -sk --noproxy '*' -m 20 -o /dev/null -w '%{http_code}\n' --resolve shop.localhost:443:127.0.0.1 https://shop.localhost/`
 
 	bad := f.Push(t, "Break the page", "compose.yaml", "services:\n"+proxy+service("web", fails, ""))

@@ -3,6 +3,7 @@ package machines
 import (
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/e2e/testimage"
@@ -80,7 +81,7 @@ END
 	grow("workers", `mem_workers: a process was killed: .* within its limit .* held by mem_workers .*, mem_db`)
 	m.run(t, `docker service rm mem_workers; while docker ps --all | grep -q mem_workers; do sleep 1; done`)
 	grow("huge", `mem_huge: 1 task was killed.*out of memory on machine .* held by mem_huge`)
-	if got := m.run(t, `docker service ps --format '{{.DesiredState}}' mem_db shop_web`); got != "Running\nRunning" {
+	if got := m.run(t, `docker service ps --format '{{.DesiredState}}' mem_db shop_web`); strings.Count(got, "Running") != 2 || strings.Count(got, "\n") != 1 {
 		t.Errorf("the tasks of other services are %q", got)
 	}
 }

@@ -53,7 +53,8 @@ func Left(s *store.Snapshot, r *skepv1.GitRecord) []*skepv1.LeftService {
 	})
 }
 
-// hasReturned reports whether a stack has been rolled back, since its last commit, to a revision from before a service left.
+// hasReturned reports whether a stack has been rolled back, since its last commit, to a revision from before a service
+// left.
 func hasReturned(s *store.Snapshot, stack string, l *skepv1.LeftService) bool {
 	for _, d := range deployments.Summaries(s, stack) {
 		if target := d.GetRollback(); target != nil && target.GetService() == "" {
@@ -109,8 +110,8 @@ func revisionBefore(s *store.Snapshot, d *skepv1.DeploymentSummary) uint64 {
 	return 0
 }
 
-// TakesRoutes reports whether the deployment of a caller takes routes from the services that are not in its files. The files
-// of a user who does not prune may be only a part of the stack.
+// TakesRoutes reports whether the deployment of a caller takes routes from the services that are not in its files. The
+// files of a user who does not prune may be only a part of the stack.
 func TakesRoutes(s *store.Snapshot, stack, who string, prunes bool) bool {
 	return s.Allows(feature.LevelRecovery) && (prunes || IsOfJob(who, stack))
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// UnusedPulled is what a node that is low on space calls the images that auto-prune removes with the defaults of any release.
+// UnusedPulled is what a node that is low on space calls the images that auto-prune removes with the defaults of any
+// release.
 const UnusedPulled = "unused pulled images"
 
 func autoPrune() store.Setting[*skepv1.AutoPrune] {

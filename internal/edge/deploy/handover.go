@@ -29,8 +29,8 @@ func (p *Deployment) servesUntilHandover(old swarm.Service, successor *readyServ
 	return p.hasRouteSuccessors(old) && !reserves(old) && !successor.gains(mountsAndPorts, mountsAndPorts(old.Spec))
 }
 
-// handOverRoutes takes the routes from the services that have successors, unless Options.Prune removes them anyway. It first
-// waits for all rollouts, because the rollback after a failure could not return the routes.
+// handOverRoutes takes the routes from the services that have successors, unless Options.Prune removes them anyway. It
+// first waits for all rollouts, because the rollback after a failure could not return the routes.
 func (p *Deployment) handOverRoutes(ctx context.Context, omitted []swarm.Service) error {
 	omitted = slices.DeleteFunc(slices.Clone(omitted), func(old swarm.Service) bool { return !p.hasRouteSuccessors(old) })
 	if len(omitted) == 0 {

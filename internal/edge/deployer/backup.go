@@ -104,7 +104,7 @@ func (d Deployer) backUpSlot(
 	_, err := d.State.Update(ctx, func(tx *store.Tx) error {
 		var slot backups.Slot
 		if slot, fault = readySlot(tx.Snapshot(), series, service); fault != nil {
-			return nil
+			return nil //nolint:nilerr // it is no error of the write, which the caller would repeat
 		}
 		asked = slot.Enrolled(time.Now())
 		asked.BackupsRequested++

@@ -34,8 +34,8 @@ func (a *Agent) serveRestore(ctx context.Context, c *volumebackup.Call, call *sk
 	}
 }
 
-// prune removes the images that `skep disk prune` does, and returns their size. No user has asked for it, so untagged images
-// of users stay unless auto-prune would remove them too.
+// prune removes the images that `skep disk prune` does, and returns their size. No user has asked for it, so untagged
+// images of users stay unless auto-prune would remove them too.
 func (a *Agent) prune(ctx context.Context, dryRun bool) (bytes uint64, err error) {
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
 		mode, _ := a.AutoPruneMode(ctx) // without a leader, CleanImages fails too

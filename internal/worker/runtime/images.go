@@ -88,8 +88,8 @@ type ImageSharer interface {
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
 }
 
-// ImageCleaner removes the images that nothing needs, except tagged ones that a user has loaded or built by hand. A runtime
-// need not have it.
+// ImageCleaner removes the images that nothing needs, except tagged ones that a user has loaded or built by hand. A
+// runtime need not have it.
 type ImageCleaner interface {
 	// KeepReferencedImages sets the function that selects, of some digests and tags, those that the swarm refers to. Until
 	// then, or if that fails, no image is cleaned up.

@@ -74,7 +74,8 @@ daemon's --data-root and --exec-root to clean up what it left on the host.`,
 	return c
 }
 
-// confirmDeletion asks before the data of a node is deleted. It reads the volumes from the disk, as the daemon may be down.
+// confirmDeletion asks before the data of a node is deleted. It reads the volumes from the disk, as the daemon may be
+// down.
 func confirmDeletion(a *cmdutil.App, dataRoot string) error {
 	if !localfile.Exists(dataRoot) {
 		return nil
@@ -83,13 +84,13 @@ func confirmDeletion(a *cmdutil.App, dataRoot string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("list the volumes: %w", err)
 	}
-	text := "This deletes everything in " + dataRoot + ": the node's identity, its images, and any state and backups of the swarm."
+	lines := []string{"This deletes everything in " + dataRoot + ": the node's identity, its images, and any state and backups of the swarm."}
 	for _, e := range entries {
 		if localfile.Exists(filepath.Join(dataRoot, "volumes", e.Name(), "_data")) {
-			text += "\nIt deletes the volume " + e.Name() + "."
+			lines = append(lines, "It deletes the volume "+e.Name()+".")
 		}
 	}
-	_, _ = fmt.Fprintln(a.Err, text) // a failed prompt cannot be reported
+	_, _ = fmt.Fprintln(a.Err, strings.Join(lines, "\n")) // a failed prompt cannot be reported
 	return a.Confirm(false)
 }
 

@@ -1,7 +1,6 @@
 package containerd
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os/exec"
@@ -57,7 +56,7 @@ func installDefaultProfile() error {
 		return err
 	}
 	// Other containers wait for the profile, so the request that needs it first does not cancel this.
-	parser := exec.CommandContext(context.Background(), "apparmor_parser", "--replace", "--skip-cache")
+	parser := exec.Command("apparmor_parser", "--replace", "--skip-cache") //nolint:noctx // see above
 	parser.Stdin = strings.NewReader(text)
 	if out, err := parser.CombinedOutput(); err != nil {
 		return fmt.Errorf("apparmor_parser: %w: %s", err, strings.TrimSpace(string(out)))

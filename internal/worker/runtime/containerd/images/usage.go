@@ -74,8 +74,8 @@ func (s *Store) onlyCached(ctx context.Context) (map[string]bool, error) {
 	return cached, err
 }
 
-// Idle is the space that removing the images without a container would free, in bytes. Each kind counts what it frees after
-// those before it.
+// Idle is the space that removing the images without a container would free, in bytes. Each kind counts what it frees
+// after those before it.
 type Idle struct {
 	// Pulled and Local are what CleanImages removes. AutoPrune removes Pulled in any mode.
 	Pulled, Local int64
