@@ -46,7 +46,7 @@ func newOldDatabase(t *testing.T, u *upgrade, host *harness.ExternalHost) *oldDa
 func (s *oldDatabase) mixed(t *testing.T) {
 	t.Helper()
 	s.Write(t, "compose.yaml", fmt.Sprintf(journalStack, journalLabel, "true", ""))
-	s.WantFailure(t, deployJournal, "would ignore the label skep.backup.before-deploy", "1.2.0")
+	s.WantFailure(t, deployJournal+" --override-git", "would ignore the label skep.backup.before-deploy", "1.2.0")
 }
 
 func (s *oldDatabase) upgraded(t *testing.T) {
