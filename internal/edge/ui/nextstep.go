@@ -72,6 +72,8 @@ func (s situation) nextStep() (step span, exists bool) {
 		return s.stopJobButton(s.stack, job), true
 	}
 	switch left := s.problemWith(problemcode.GitServiceLeft); {
+	case s.isDown() && s.newest != nil && rollback.WayBackOf(s.s, s.newest, s.now) != nil: // the earlier code fails too
+		return linkButton("Steps to restore the data", deploymentAddress(s.stack, s.newest.GetId())+"#further"), true
 	case s.git.GetStatus().GetState() == skepv1.GitStatus_HELD && !s.git.GetPaused() && !s.isDown():
 		return s.button("accept", "stack", s.stack), true
 	case s.isRetryAdvisable():

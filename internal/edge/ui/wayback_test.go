@@ -2,6 +2,7 @@ package ui_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"net/url"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -44,6 +46,16 @@ func TestWayBack(t *testing.T) {
 		return deployments.Histories().Put(tx, rand.Reader, "shop", h)
 	})
 	wantTexts(t, b.page(t, pageOfOne), "Backup4f2a91c7 of shop_db", "(3 minutes old)", "<samp>skep volume restore shop_db --backup 4f2a91c7")
+
+	b.change(t, func(tx *store.Tx) error {
+		db := ofShop("db")
+		db.Spec.GetReplicated().Replicas = 1
+		failed := task("t1", db, 1, api.TaskState_REJECTED)
+		failed.Status.Err, failed.Status.Timestamp = "no such image", timestamppb.New(time.Now().Add(-time.Hour))
+		return errors.Join(tx.Create(db), tx.Create(failed))
+	})
+	b.wantMain(t, "Steps to restore the data", stackPage, pageOfOne)
+	wantTexts(t, b.page(t, pageOfOne), `#further"`, `id="further"`)
 
 	b.serve("POST /skep/v1/stacks/{name}/return", nil, func(*http.Request) (proto.Message, error) {
 		w := &skepv1.WayBack{Text: "It is in a backup.", Steps: []*skepv1.WayBackStep{{Title: "stop", Commands: []string{"skep scale x=0"}}}}
