@@ -155,7 +155,10 @@ func (v *view) deploymentButtons(p *skepv1.Problem) (list toolbar) {
 		list = toolbar{linkButton("View deployment", deploymentAddress(stack, id))}
 	}
 	if step, exists := v.situationOf(stack).nextStep(); exists {
-		list = append(list, step.as(step.Button.Label, p.GetCode()))
+		if step.Button != nil { // a link has no ID to make unique
+			step = step.as(step.Button.Label, p.GetCode())
+		}
+		list = append(list, step)
 	}
 	return list
 }

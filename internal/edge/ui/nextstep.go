@@ -56,7 +56,7 @@ func (s situation) problemWith(code string) *skepv1.Problem {
 	return nil
 }
 
-// nextStep returns the button that repairs the stack, if there is one.
+// nextStep returns the button or link that repairs the stack, if there is one.
 func (s situation) nextStep() (step span, exists bool) {
 	isOpen := deployments.IsOpen(s.newest)
 	if isOpen && (s.newest.GetRollback() != nil || len(s.newest.GetRolledBack()) > 0) { // its problems are about to end

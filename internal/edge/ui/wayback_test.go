@@ -56,6 +56,9 @@ func TestWayBack(t *testing.T) {
 	})
 	b.wantMain(t, "Steps to restore the data", stackPage, pageOfOne)
 	wantTexts(t, b.page(t, pageOfOne), `#further"`, `id="further"`)
+	commit := &skepv1.GitCommit{Id: "1"}
+	b.connect(t, &skepv1.GitStatus{State: skepv1.GitStatus_FAILED, Head: commit, Attempted: commit, Error: "exit 3", SummaryId: "one"})
+	wantTexts(t, b.page(t, "overview"), "exit 3", "Steps to restore the data")
 
 	b.serve("POST /skep/v1/stacks/{name}/return", nil, func(*http.Request) (proto.Message, error) {
 		w := &skepv1.WayBack{Text: "It is in a backup.", Steps: []*skepv1.WayBackStep{{Title: "stop", Commands: []string{"skep scale x=0"}}}}
