@@ -118,10 +118,13 @@ func (s situation) isBrokenByDeployment() bool {
 	d := s.deployments[at]
 	hasNoVerdict := d.GetState() == deployments.TimedOut || d.GetState() == deployments.Stopped
 	return hasNoVerdict && s.isDown() || slices.ContainsFunc(s.deployments, func(d *skepv1.DeploymentSummary) bool {
+		if deployments.BrokenText(d) == "" {
+			return false
+		}
 		isUnchanged := slices.ContainsFunc(history.ChangesOf(s.s, s.stack, deployments.Revisions(d)), func(c history.Change) bool {
 			return slices.Contains(d.GetBroken(), c.Name)
 		})
-		return deployments.BrokenText(d) != "" && (isUnchanged || slices.ContainsFunc(s.problems, ofServices(d.GetBroken()...)))
+		return isUnchanged || slices.ContainsFunc(s.problems, ofServices(d.GetBroken()...))
 	})
 }
 

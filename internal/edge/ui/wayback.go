@@ -3,7 +3,7 @@ package ui
 import (
 	"fmt"
 	"net/url"
-	reflect "reflect"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -53,7 +53,7 @@ func (c *caller) undoneMigrations(stack string, base, edited *compose.Stack) ([]
 // offerSkipBackup adds the checkbox to a plan that has its command, and returns its value.
 func (p *plan) offerSkipBackup(form url.Values) bool {
 	skip := field{
-		Name: skipBackupField, Label: "Skip the backup before a migration, which is the way back if that damages data", Type: "checkbox",
+		Name: skipBackupField, Label: "Skip the backup before a migration, which you need if the migration damages data", Type: "checkbox",
 		Value: form.Get(skipBackupField),
 	}
 	if p.Choices = append(p.Choices, skip); skip.checked() && p.Command != "" {
