@@ -200,7 +200,7 @@ full-v1: deps-full-upgrade build buildkit $(BIN)/gotestsum ## an upgrade from 1.
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV1$$' ./e2e/upgrade
 
 full-v11: deps-full-v11 build $(BIN)/gotestsum ## an upgrade from 1.1.0, with scenarios for what has changed since (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV11$$' ./e2e/upgrade
+	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV11' ./e2e/upgrade
 
 full-compat: deps-full-compat e2e-programs $(BIN)/dockerfile-frontend ## third-party clients, compose keys, Dockerfile frontends, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose

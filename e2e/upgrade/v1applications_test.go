@@ -67,10 +67,16 @@ func newOldApplications(t *testing.T, u *upgrade, host *harness.ExternalHost) *o
 }
 
 // allTasks describes the tasks of both stacks, including those that have ended.
-func (a *oldApplications) allTasks(t *testing.T) (list []string) {
+func (a *oldApplications) allTasks(t *testing.T) []string {
 	t.Helper()
-	for _, service := range []string{"tickets_web", "tickets_db", "desk_web"} {
-		tasks, err := a.Tasks(t, "m1", service)
+	return describeTasks(t, a.Swarm, "tickets_web", "tickets_db", "desk_web")
+}
+
+// describeTasks returns the IDs and states of all tasks of some services.
+func describeTasks(t *testing.T, s *harness.Swarm, services ...string) (list []string) {
+	t.Helper()
+	for _, service := range services {
+		tasks, err := s.Tasks(t, "m1", service)
 		if err != nil || len(tasks) == 0 {
 			t.Fatalf("%s has no task: %v", service, err)
 		}
