@@ -410,33 +410,33 @@ func (x *DeploymentBackup) GetRestoredBy() string {
 	return ""
 }
 
-// WayBack says how to return to the data from before a migration. It is not stored.
-type WayBack struct {
+// Runbook has the steps that restore the data from before a migration. It is not stored.
+type Runbook struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Backups []*DeploymentBackup    `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
 	// Names them with their age, and says what is lost.
 	Text  string         `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	Steps []*WayBackStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*RunbookStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Sentences to read first, such as when a newer backup is the better choice.
 	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *WayBack) Reset() {
-	*x = WayBack{}
+func (x *Runbook) Reset() {
+	*x = Runbook{}
 	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *WayBack) String() string {
+func (x *Runbook) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*WayBack) ProtoMessage() {}
+func (*Runbook) ProtoMessage() {}
 
-func (x *WayBack) ProtoReflect() protoreflect.Message {
+func (x *Runbook) ProtoReflect() protoreflect.Message {
 	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -448,40 +448,40 @@ func (x *WayBack) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use WayBack.ProtoReflect.Descriptor instead.
-func (*WayBack) Descriptor() ([]byte, []int) {
+// Deprecated: Use Runbook.ProtoReflect.Descriptor instead.
+func (*Runbook) Descriptor() ([]byte, []int) {
 	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *WayBack) GetBackups() []*DeploymentBackup {
+func (x *Runbook) GetBackups() []*DeploymentBackup {
 	if x != nil {
 		return x.Backups
 	}
 	return nil
 }
 
-func (x *WayBack) GetText() string {
+func (x *Runbook) GetText() string {
 	if x != nil {
 		return x.Text
 	}
 	return ""
 }
 
-func (x *WayBack) GetSteps() []*WayBackStep {
+func (x *Runbook) GetSteps() []*RunbookStep {
 	if x != nil {
 		return x.Steps
 	}
 	return nil
 }
 
-func (x *WayBack) GetNotes() []string {
+func (x *Runbook) GetNotes() []string {
 	if x != nil {
 		return x.Notes
 	}
 	return nil
 }
 
-type WayBackStep struct {
+type RunbookStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Such as "stop the writers".
 	Title string `protobuf:"bytes,1,opt,name=title,proto3" json:"title,omitempty"`
@@ -491,20 +491,20 @@ type WayBackStep struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *WayBackStep) Reset() {
-	*x = WayBackStep{}
+func (x *RunbookStep) Reset() {
+	*x = RunbookStep{}
 	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *WayBackStep) String() string {
+func (x *RunbookStep) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*WayBackStep) ProtoMessage() {}
+func (*RunbookStep) ProtoMessage() {}
 
-func (x *WayBackStep) ProtoReflect() protoreflect.Message {
+func (x *RunbookStep) ProtoReflect() protoreflect.Message {
 	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -516,19 +516,19 @@ func (x *WayBackStep) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use WayBackStep.ProtoReflect.Descriptor instead.
-func (*WayBackStep) Descriptor() ([]byte, []int) {
+// Deprecated: Use RunbookStep.ProtoReflect.Descriptor instead.
+func (*RunbookStep) Descriptor() ([]byte, []int) {
 	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *WayBackStep) GetTitle() string {
+func (x *RunbookStep) GetTitle() string {
 	if x != nil {
 		return x.Title
 	}
 	return ""
 }
 
-func (x *WayBackStep) GetCommands() []string {
+func (x *RunbookStep) GetCommands() []string {
 	if x != nil {
 		return x.Commands
 	}
@@ -602,7 +602,7 @@ type DeploymentSummary struct {
 	Backups       []*DeploymentBackup `protobuf:"bytes,36,rep,name=backups,proto3" json:"backups,omitempty"`
 	SkippedBackup bool                `protobuf:"varint,37,opt,name=skipped_backup,json=skippedBackup,proto3" json:"skipped_backup,omitempty"`
 	// Not stored: set if it has failed, is unstable or was undone after a migration, and for the rollback of such a one.
-	WayBack       *WayBack `protobuf:"bytes,38,opt,name=way_back,json=wayBack,proto3" json:"way_back,omitempty"`
+	Runbook       *Runbook `protobuf:"bytes,38,opt,name=runbook,proto3" json:"runbook,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -896,9 +896,9 @@ func (x *DeploymentSummary) GetSkippedBackup() bool {
 	return false
 }
 
-func (x *DeploymentSummary) GetWayBack() *WayBack {
+func (x *DeploymentSummary) GetRunbook() *Runbook {
 	if x != nil {
-		return x.WayBack
+		return x.Runbook
 	}
 	return nil
 }
@@ -1618,14 +1618,14 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x0fhas_directories\x18\a \x01(\bR\x0ehasDirectories\x12\x1f\n" +
 	"\vrestored_by\x18\b \x01(\tR\n" +
 	"restoredBy\"\x94\x01\n" +
-	"\aWayBack\x123\n" +
+	"\aRunbook\x123\n" +
 	"\abackups\x18\x01 \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12*\n" +
-	"\x05steps\x18\x03 \x03(\v2\x14.skep.v1.WayBackStepR\x05steps\x12\x14\n" +
+	"\x05steps\x18\x03 \x03(\v2\x14.skep.v1.RunbookStepR\x05steps\x12\x14\n" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\"?\n" +
-	"\vWayBackStep\x12\x14\n" +
+	"\vRunbookStep\x12\x14\n" +
 	"\x05title\x18\x01 \x01(\tR\x05title\x12\x1a\n" +
-	"\bcommands\x18\x02 \x03(\tR\bcommands\"\xe2\f\n" +
+	"\bcommands\x18\x02 \x03(\tR\bcommands\"\xe1\f\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1668,8 +1668,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"regression\x12\x14\n" +
 	"\x05cause\x18# \x01(\tR\x05cause\x123\n" +
 	"\abackups\x18$ \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12%\n" +
-	"\x0eskipped_backup\x18% \x01(\bR\rskippedBackup\x12+\n" +
-	"\bway_back\x18& \x01(\v2\x10.skep.v1.WayBackR\awayBack\"\xe6\x01\n" +
+	"\x0eskipped_backup\x18% \x01(\bR\rskippedBackup\x12*\n" +
+	"\arunbook\x18& \x01(\v2\x10.skep.v1.RunbookR\arunbook\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +
@@ -1758,8 +1758,8 @@ var file_skep_v1_deploymentrecords_proto_goTypes = []any{
 	(*DeploymentHistory)(nil),        // 1: skep.v1.DeploymentHistory
 	(*DataChange)(nil),               // 2: skep.v1.DataChange
 	(*DeploymentBackup)(nil),         // 3: skep.v1.DeploymentBackup
-	(*WayBack)(nil),                  // 4: skep.v1.WayBack
-	(*WayBackStep)(nil),              // 5: skep.v1.WayBackStep
+	(*Runbook)(nil),                  // 4: skep.v1.Runbook
+	(*RunbookStep)(nil),              // 5: skep.v1.RunbookStep
 	(*DeploymentSummary)(nil),        // 6: skep.v1.DeploymentSummary
 	(*Regression)(nil),               // 7: skep.v1.Regression
 	(*RollbackTarget)(nil),           // 8: skep.v1.RollbackTarget
@@ -1780,8 +1780,8 @@ var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
 	17, // 2: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
 	3,  // 3: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
 	17, // 4: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
-	3,  // 5: skep.v1.WayBack.backups:type_name -> skep.v1.DeploymentBackup
-	5,  // 6: skep.v1.WayBack.steps:type_name -> skep.v1.WayBackStep
+	3,  // 5: skep.v1.Runbook.backups:type_name -> skep.v1.DeploymentBackup
+	5,  // 6: skep.v1.Runbook.steps:type_name -> skep.v1.RunbookStep
 	0,  // 7: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
 	18, // 8: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
 	17, // 9: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
@@ -1792,7 +1792,7 @@ var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
 	8,  // 14: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
 	7,  // 15: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
 	3,  // 16: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
-	4,  // 17: skep.v1.DeploymentSummary.way_back:type_name -> skep.v1.WayBack
+	4,  // 17: skep.v1.DeploymentSummary.runbook:type_name -> skep.v1.Runbook
 	17, // 18: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
 	17, // 19: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
 	18, // 20: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit

@@ -893,7 +893,7 @@ type RollbackDetails struct {
 	Stack     string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
 	SummaryId string `protobuf:"bytes,4,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	// Set if a migration has run since the revision, and has a backup.
-	WayBack       *WayBack `protobuf:"bytes,5,opt,name=way_back,json=wayBack,proto3" json:"way_back,omitempty"`
+	Runbook       *Runbook `protobuf:"bytes,5,opt,name=runbook,proto3" json:"runbook,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -956,9 +956,9 @@ func (x *RollbackDetails) GetSummaryId() string {
 	return ""
 }
 
-func (x *RollbackDetails) GetWayBack() *WayBack {
+func (x *RollbackDetails) GetRunbook() *Runbook {
 	if x != nil {
-		return x.WayBack
+		return x.Runbook
 	}
 	return nil
 }
@@ -1554,14 +1554,14 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x0fRollbackOptions\x12\x18\n" +
 	"\asecrets\x18\x01 \x01(\bR\asecrets\x12\x12\n" +
 	"\x04jobs\x18\x02 \x01(\bR\x04jobs\x123\n" +
-	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xb7\x01\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xb6\x01\n" +
 	"\x0fRollbackDetails\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12(\n" +
 	"\x04kept\x18\x02 \x03(\v2\x14.skep.v1.KeptServiceR\x04kept\x12\x14\n" +
 	"\x05stack\x18\x03 \x01(\tR\x05stack\x12\x1d\n" +
 	"\n" +
-	"summary_id\x18\x04 \x01(\tR\tsummaryId\x12+\n" +
-	"\bway_back\x18\x05 \x01(\v2\x10.skep.v1.WayBackR\awayBack\"\xdd\x01\n" +
+	"summary_id\x18\x04 \x01(\tR\tsummaryId\x12*\n" +
+	"\arunbook\x18\x05 \x01(\v2\x10.skep.v1.RunbookR\arunbook\"\xdd\x01\n" +
 	"\x10ReturnToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12&\n" +
@@ -1662,7 +1662,7 @@ var file_skep_v1_history_proto_goTypes = []any{
 	(*SettingChange)(nil),              // 23: skep.v1.SettingChange
 	(*durationpb.Duration)(nil),        // 24: google.protobuf.Duration
 	(*KeptService)(nil),                // 25: skep.v1.KeptService
-	(*WayBack)(nil),                    // 26: skep.v1.WayBack
+	(*Runbook)(nil),                    // 26: skep.v1.Runbook
 	(*StackPlan)(nil),                  // 27: skep.v1.StackPlan
 	(*PlannedStep)(nil),                // 28: skep.v1.PlannedStep
 	(*GetRolloutRequest)(nil),          // 29: skep.v1.GetRolloutRequest
@@ -1681,7 +1681,7 @@ var file_skep_v1_history_proto_depIdxs = []int32{
 	11, // 9: skep.v1.ReturnToRequest.options:type_name -> skep.v1.RollbackOptions
 	24, // 10: skep.v1.RollbackOptions.timeout:type_name -> google.protobuf.Duration
 	25, // 11: skep.v1.RollbackDetails.kept:type_name -> skep.v1.KeptService
-	26, // 12: skep.v1.RollbackDetails.way_back:type_name -> skep.v1.WayBack
+	26, // 12: skep.v1.RollbackDetails.runbook:type_name -> skep.v1.Runbook
 	23, // 13: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
 	27, // 14: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
 	12, // 15: skep.v1.ReturnToResponse.details:type_name -> skep.v1.RollbackDetails

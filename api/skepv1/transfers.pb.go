@@ -247,7 +247,7 @@ type VolumeTransfer struct {
 	Verification *StandbyVerification `protobuf:"bytes,29,opt,name=verification,proto3" json:"verification,omitempty"`
 	// For a restore: the directories and files of the target node. They are written in place, in the step INSTALLING.
 	Directories []*RestoredDirectory `protobuf:"bytes,30,rep,name=directories,proto3" json:"directories,omitempty"`
-	// True if the user accepts that data is overwritten without a way back.
+	// True if the user accepts that data is overwritten irreversibly.
 	Replace bool `protobuf:"varint,31,opt,name=replace,proto3" json:"replace,omitempty"`
 	// True if the old copies of the volumes are deleted before the new ones are made, for lack of room.
 	InPlace bool `protobuf:"varint,32,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`

@@ -190,8 +190,8 @@ func (f *forge) leaderOtherThan(t *testing.T, node string) string {
 	return leader
 }
 
-// TestWayBackAfterRestart restarts a crashing commit, as people do, and then follows the advice.
-func TestWayBackAfterRestart(t *testing.T) {
+// TestRollbackAfterRestart restarts a crashing commit, as people do, and then follows the advice.
+func TestRollbackAfterRestart(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
 	const file = `services:

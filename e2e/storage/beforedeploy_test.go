@@ -37,7 +37,7 @@ volumes: {data: }
 secrets: {token: {file: token}}
 `
 
-// printedSteps returns the commands of a way back, as a script.
+// printedSteps returns the commands of a runbook, as a script.
 func printedSteps(t *testing.T, out string) string {
 	t.Helper()
 	_, steps, _ := strings.Cut(out, "all writes since then are lost")

@@ -17,8 +17,8 @@ func Explain(d *skepv1.DeploymentSummary) string {
 	return strings.TrimSpace(text + "\n" + RollbackText(d))
 }
 
-// WayBackText returns a way back as lines for a terminal, or "" for nil. Only the commands are indented.
-func WayBackText(w *skepv1.WayBack) string {
+// RunbookText returns a runbook as lines for a terminal, or "" for nil. Only the commands are indented.
+func RunbookText(w *skepv1.Runbook) string {
 	if w == nil {
 		return ""
 	}

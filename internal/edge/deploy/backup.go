@@ -51,20 +51,20 @@ func hasNewImage(before swarm.ServiceSpec, ready *readyService) bool {
 	return !ready.unchanged && was != nil && was.Image != ready.spec.TaskTemplate.ContainerSpec.Image
 }
 
-// WayBack returns the steps to the data from before a deployment that has failed. It is nil if there are none, or if the
+// Runbook returns the steps to the data from before a deployment that has failed. It is nil if there are none, or if the
 // leader does not say.
-func (p *Deployment) WayBack(ctx context.Context) *skepv1.WayBack {
+func (p *Deployment) Runbook(ctx context.Context) *skepv1.Runbook {
 	if !p.IsJudgedByLeader() {
 		return nil
 	}
 	d, _ := summaryWait{from: p.newFeed(), stack: p.stack.Name, id: p.summaryID}.read(ctx) // the deployment's own error says more
-	return d.GetWayBack()
+	return d.GetRunbook()
 }
 
-// WithWayBack adds a way back to the error of a deployment. Either may be nil.
-func WithWayBack(err error, w *skepv1.WayBack) error {
+// WithRunbook adds a runbook to the error of a deployment. Either may be nil.
+func WithRunbook(err error, w *skepv1.Runbook) error {
 	if err == nil || w == nil {
 		return err
 	}
-	return fmt.Errorf("%w\n\n%s", err, deployments.WayBackText(w))
+	return fmt.Errorf("%w\n\n%s", err, deployments.RunbookText(w))
 }

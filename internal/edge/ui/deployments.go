@@ -159,7 +159,7 @@ func deploymentPage(v *view) []section {
 	})
 	problems.Title = "Problems of the stack"
 	outcome := slices.Concat(v.progressNotice(d), v.outcomeNotice(d), v.regressionNotice(d), v.variablesNotice(stack))
-	further := slices.Concat(v.wayBackNotice(d), warningsNotice(d))
+	further := slices.Concat(v.runbookNotice(d), warningsNotice(d))
 	return []section{head, notices("outcome", outcome...), problems, notices("further", further...), v.deploymentLogCard(d)}
 }
 

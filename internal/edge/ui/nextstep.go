@@ -72,7 +72,7 @@ func (s situation) nextStep() (step span, exists bool) {
 		return s.stopJobButton(s.stack, job), true
 	}
 	switch left := s.problemWith(problemcode.GitServiceLeft); {
-	case s.isDown() && s.newest != nil && rollback.WayBackOf(s.s, s.newest, s.now) != nil: // the earlier code fails too
+	case s.isDown() && s.newest != nil && rollback.RunbookOf(s.s, s.newest, s.now) != nil: // the earlier code fails too
 		return linkButton("Steps to restore the data", deploymentAddress(s.stack, s.newest.GetId())+"#further"), true
 	case s.git.GetStatus().GetState() == skepv1.GitStatus_HELD && !s.git.GetPaused() && !s.isDown():
 		return s.button("accept", "stack", s.stack), true
@@ -177,17 +177,13 @@ func (s situation) deploymentStep(d *skepv1.DeploymentSummary) span {
 		return cancel[0]
 	}
 	isRelease := (d.GetState() == deployments.Deployed || d.GetState() == deployments.Deploying) && d.GetRollback() == nil
-	if isRelease && d.GetUndoneBy() == "" && len(d.GetRolledBack()) == 0 && d.GetRevision() != 0 && s.isLastChange(d) {
+	isUndone := d.GetUndoneBy() != "" || len(d.GetRolledBack()) > 0
+	if isRelease && !isUndone && d.GetRevision() != 0 && deployments.IsLastChange(s.deployments, d) {
 		if advice := rollback.Advise(s.s, rollback.Request{Stack: s.stack, Revision: d.GetRevision()}); advice.Revision != 0 {
 			return s.returnButton("stack", advice)
 		}
 	}
 	return linkButton("View the stack", address("stack", "name", s.stack))
-}
-
-// isLastChange reports whether no later deployment has changed a service.
-func (s situation) isLastChange(d *skepv1.DeploymentSummary) bool {
-	return !slices.ContainsFunc(s.deployments, func(other *skepv1.DeploymentSummary) bool { return other.GetRevision() > d.GetRevision() })
 }
 
 // kindOf returns what a rollback in a stack returns, for returnButton.

@@ -35,7 +35,7 @@ func (p *plan) nameTarget(name string, number uint64, options *skepv1.RollbackOp
 	if details.GetMessage() != "" {
 		p.Notes = []cell{{text("That revision is "), strong(details.GetMessage())}}
 	}
-	if lines := wayBackLines(details.GetWayBack()); len(lines) > 0 {
+	if lines := runbookLines(details.GetRunbook()); len(lines) > 0 {
 		p.Notes = append(append(p.Notes, cell{strong("A rollback restores no data.")}), lines...)
 	}
 }

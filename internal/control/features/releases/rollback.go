@@ -122,7 +122,7 @@ func (h *History) planRollback(
 		all := append(notes[step.GetName()], step.GetNote())
 		step.Note = strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 	}
-	details := &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept, WayBack: rollback.WayBackFor(s, req, plan, time.Now())}
+	details := &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept, Runbook: rollback.RunbookFor(s, req, plan, time.Now())}
 	return &plannedRollback{Plan: plan, request: req, options: options, trial: trial, details: details}, nil
 }
 

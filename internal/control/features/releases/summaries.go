@@ -124,7 +124,7 @@ func (d *Deployments) ListDeployments(ctx context.Context, req *skepv1.ListDeplo
 	resp := new(skepv1.ListDeploymentsResponse)
 	for _, summary := range list {
 		summary = deployments.Public(summary, access.Role.Includes(users.Operator))
-		summary.WayBack = rollback.WayBackOf(s, summary, time.Now())
+		summary.Runbook = rollback.RunbookOf(s, summary, time.Now())
 		if stackvariables.SeesAdvice(ctx, s) {
 			deployments.RevealAdvice(s, summary)
 		}
@@ -158,7 +158,7 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 			req.GetStack(), req.GetId(), deployments.KeptSummaries))
 	}
 	resp := &skepv1.GetDeploymentLogResponse{Summary: deployments.Public(summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
-	resp.Summary.WayBack = rollback.WayBackOf(s, summary, time.Now())
+	resp.Summary.Runbook = rollback.RunbookOf(s, summary, time.Now())
 	seesAdvice := stackvariables.SeesAdvice(ctx, s)
 	if seesAdvice {
 		deployments.RevealAdvice(s, resp.GetSummary())

@@ -59,10 +59,10 @@ func (l *logFollower) shorten(text string) string {
 	return text
 }
 
-// wayBack returns the steps to the data from before a deployment, or nil.
-func (l *logFollower) wayBack(id string) *skepv1.WayBack {
+// runbook returns the steps to the data from before a deployment, or nil.
+func (l *logFollower) runbook(id string) *skepv1.Runbook {
 	if l.reader == nil || id != l.id {
 		return nil
 	}
-	return l.reader.Summary.GetWayBack()
+	return l.reader.Summary.GetRunbook()
 }

@@ -127,7 +127,7 @@ func conclude(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) error {
 		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, log.shorten(status.GetError()))
 	case status.GetError() != "":
 		failure = fmt.Errorf("commit %s of stack %s failed: %s", commit, stack, log.shorten(status.GetError()))
-		failure = deploy.WithWayBack(failure, log.wayBack(status.GetSummaryId()))
+		failure = deploy.WithRunbook(failure, log.runbook(status.GetSummaryId()))
 	case info.GetRunning() == "":
 		a.Infof("stack %s: %s", stack, stateOf(info))
 	default:

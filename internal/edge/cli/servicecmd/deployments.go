@@ -137,12 +137,12 @@ func printOutcome(a *cmdutil.App, log *deploy.LogReader) {
 	for _, b := range d.GetBackups() {
 		a.Infof("before it: %s", rollback.BackupText(b, time.Now()))
 	}
-	printWayBack(a, d.GetWayBack())
+	printRunbook(a, d.GetRunbook())
 }
 
-// printWayBack prints the steps to the data from before a migration, if there are any.
-func printWayBack(a *cmdutil.App, w *skepv1.WayBack) {
+// printRunbook prints the steps to the data from before a migration, if there are any.
+func printRunbook(a *cmdutil.App, w *skepv1.Runbook) {
 	if w != nil {
-		a.Infof("\n%s", deployments.WayBackText(w))
+		a.Infof("\n%s", deployments.RunbookText(w))
 	}
 }

@@ -51,7 +51,7 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	}
 	err = r.finishRecording(ctx, err)
 	if err != nil && r.dep != nil && !o.Unattended { // after the log, in which the steps would become outdated
-		err = deploy.WithWayBack(err, r.dep.WayBack(ctx))
+		err = deploy.WithRunbook(err, r.dep.Runbook(ctx))
 	}
 	switch {
 	case o.DryRun && r.plan != nil && !o.Unattended:

@@ -90,7 +90,7 @@ func (r *rollbackRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer printWayBack(r.a, done.GetDetails().GetWayBack()) // below the progress
+	defer printRunbook(r.a, done.GetDetails().GetRunbook()) // below the progress
 	if r.plan || r.detach {
 		return nil
 	}

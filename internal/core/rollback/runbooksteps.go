@@ -18,11 +18,11 @@ import (
 // This file has the commands that return to the data from before a migration.
 
 // lastStep returns the step that starts the earlier code.
-func (sc *scope) lastStep(series []*skepv1.DataChange) *skepv1.WayBackStep {
+func (sc *scope) lastStep(series []*skepv1.DataChange) *skepv1.RunbookStep {
 	if !slices.ContainsFunc(sc.list, func(r history.StackRevision) bool { return r.Number == sc.Revision }) {
-		return &skepv1.WayBackStep{Title: "roll back to the earlier release in `skep history " + sc.Stack + "`, or deploy its files"}
+		return &skepv1.RunbookStep{Title: "roll back to the earlier release in `skep history " + sc.Stack + "`, or deploy its files"}
 	}
-	return &skepv1.WayBackStep{
+	return &skepv1.RunbookStep{
 		Title:    "roll back, which starts the writers",
 		Commands: append(sc.startCommands(series), Advice{Name: sc.Stack, Revision: sc.Revision}.Command()),
 	}

@@ -74,17 +74,17 @@ func addBackupFacts(head *summary, d *skepv1.DeploymentSummary) {
 	}
 }
 
-// wayBackNotice says how to return to the data from before a deployment's migration, if that may be necessary.
-func (v *view) wayBackNotice(d *skepv1.DeploymentSummary) []notice {
-	lines := wayBackLines(rollback.WayBackOf(v.s, d, v.now))
+// runbookNotice says how to return to the data from before a deployment's migration, if that may be necessary.
+func (v *view) runbookNotice(d *skepv1.DeploymentSummary) []notice {
+	lines := runbookLines(rollback.RunbookOf(v.s, d, v.now))
 	if len(lines) == 0 {
 		return nil
 	}
 	return []notice{{State: Idle, Title: "If the migration has damaged data", Lines: lines}}
 }
 
-// wayBackLines formats a way back, which may be nil.
-func wayBackLines(w *skepv1.WayBack) (lines []cell) {
+// runbookLines formats a runbook, which may be nil.
+func runbookLines(w *skepv1.Runbook) (lines []cell) {
 	if w == nil {
 		return nil
 	}

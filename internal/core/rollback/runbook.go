@@ -21,9 +21,9 @@ import (
 
 // This file chooses the backup that undoes a migration, and the steps to return to it. Nothing runs them but a user.
 
-// WayBackOf returns the way back from a deployment that has failed, is unstable or was undone, or that is a rollback. It
+// RunbookOf returns the runbook for a deployment that has failed, is unstable or was undone, or that is a rollback. It
 // is nil if no migration has run, if it has no backup, or if the data was restored or a release has succeeded since.
-func WayBackOf(s *store.Snapshot, d *skepv1.DeploymentSummary, now time.Time) *skepv1.WayBack {
+func RunbookOf(s *store.Snapshot, d *skepv1.DeploymentSummary, now time.Time) *skepv1.Runbook {
 	var undone []uint64
 	switch state := d.GetState(); {
 	case d.GetDeploymentId() == "", d.GetEnded() == nil, state == deployments.Refused:
@@ -46,11 +46,11 @@ func WayBackOf(s *store.Snapshot, d *skepv1.DeploymentSummary, now time.Time) *s
 	if target := d.GetRollback(); target != nil && target.GetService() == "" {
 		revision = min(revision, target.GetRevision())
 	}
-	return wayBack(s, d.GetStack(), series, earlier, revision, now)
+	return runbook(s, d.GetStack(), series, earlier, revision, now)
 }
 
-// WayBackFor returns the way back from the migrations that the plan of a request leaves in the data, or nil.
-func WayBackFor(s *store.Snapshot, req Request, plan *Plan, now time.Time) *skepv1.WayBack {
+// RunbookFor returns the runbook for the migrations that the plan of a request leaves in the data, or nil.
+func RunbookFor(s *store.Snapshot, req Request, plan *Plan, now time.Time) *skepv1.Runbook {
 	stack := cmp.Or(req.Stack, stackname.FromLabel(req.Service.GetSpec().GetAnnotations()))
 	series, earlier := suspectedChanges(s, stack, plan.Undone, plan.Restored, now)
 	if len(series) == 0 {
@@ -60,7 +60,7 @@ func WayBackFor(s *store.Snapshot, req Request, plan *Plan, now time.Time) *skep
 	if req.Service == nil {
 		revision = min(revision, plan.Revision)
 	}
-	return wayBack(s, stack, series, earlier, revision, now)
+	return runbook(s, stack, series, earlier, revision, now)
 }
 
 // suspectedChanges divides the open changes of a stack at the first that has failed, or that a rollback is about to undo,
@@ -80,7 +80,7 @@ func suspectedChanges(
 }
 
 // remainingStep returns the last step for a user who has stopped the writers and restored the data, or else nil.
-func remainingStep(s *store.Snapshot, d *skepv1.DeploymentSummary) *skepv1.WayBack {
+func remainingStep(s *store.Snapshot, d *skepv1.DeploymentSummary) *skepv1.Runbook {
 	stack := d.GetStack()
 	c, revisions := deployments.LastRestored(s, stack), history.OfStack(s, stack)
 	if c == nil || len(revisions) == 0 || revisions[0].IsRollback || d.GetEnded().AsTime().Before(c.GetAt().AsTime()) {
@@ -91,7 +91,7 @@ func remainingStep(s *store.Snapshot, d *skepv1.DeploymentSummary) *skepv1.WayBa
 	if err != nil || len(sc.stopCommands(series)) > 0 {
 		return nil
 	}
-	return &skepv1.WayBack{Text: "The data has been restored, and the writers are stopped.", Steps: []*skepv1.WayBackStep{sc.lastStep(series)}}
+	return &skepv1.Runbook{Text: "The data has been restored, and the writers are stopped.", Steps: []*skepv1.RunbookStep{sc.lastStep(series)}}
 }
 
 // titleOf names the deployment of a change.
@@ -117,14 +117,14 @@ func (sc *scope) alternatives(changes []*skepv1.DataChange, chosen []*skepv1.Dep
 	return notes
 }
 
-func wayBack(s *store.Snapshot, stack string, series, earlier []*skepv1.DataChange, revision uint64, now time.Time) *skepv1.WayBack {
+func runbook(s *store.Snapshot, stack string, series, earlier []*skepv1.DataChange, revision uint64, now time.Time) *skepv1.Runbook {
 	sc, err := scopeOf(s, Request{Stack: stack, Revision: revision})
 	if err != nil {
 		return nil
 	}
-	w := new(skepv1.WayBack)
+	w := new(skepv1.Runbook)
 	var names []string
-	restore := &skepv1.WayBackStep{Title: "restore the data"}
+	restore := &skepv1.RunbookStep{Title: "restore the data"}
 	for _, list := range bySlot(series) {
 		kept := slices.DeleteFunc(slices.Clone(list), func(b *skepv1.DeploymentBackup) bool { return b.GetSnapshot() == "" })
 		if len(kept) == 0 {
@@ -146,11 +146,11 @@ func wayBack(s *store.Snapshot, stack string, series, earlier []*skepv1.DataChan
 	w.Notes = slices.Concat(w.GetNotes(), sc.alternatives(slices.Concat(earlier, series), w.GetBackups(), now), sc.manualSteps(series))
 	stops := sc.stopCommands(series)
 	if len(stops) > 0 {
-		w.Steps = append(w.Steps, &skepv1.WayBackStep{Title: "stop the writers", Commands: stops})
+		w.Steps = append(w.Steps, &skepv1.RunbookStep{Title: "stop the writers", Commands: stops})
 	}
 	w.Steps = append(w.Steps, restore)
 	if slices.ContainsFunc(w.GetBackups(), (*skepv1.DeploymentBackup).GetDump) {
-		w.Steps = append(w.Steps, &skepv1.WayBackStep{Title: "load the dump with the database's own tool, as `skep volume dump --help` shows"})
+		w.Steps = append(w.Steps, &skepv1.RunbookStep{Title: "load the dump with the database's own tool, as `skep volume dump --help` shows"})
 		w.Notes = append(w.Notes, "The swarm cannot tell whether you have already loaded the dump.")
 	}
 	if plan, err := For(s, sc.Request); len(stops) > 0 || err == nil && plan.Changes() || model.KindOf(err) == model.NotFound {

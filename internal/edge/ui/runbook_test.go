@@ -36,7 +36,7 @@ func TestSkipBackup(t *testing.T) {
 	wantTexts(t, b.page(t, pageOfOne), "BackupSkipped")
 }
 
-func TestWayBack(t *testing.T) {
+func TestRunbook(t *testing.T) {
 	b, at := newShop(t), timestamppb.New(time.Now().Add(-3*time.Minute))
 	backups := []*skepv1.DeploymentBackup{{Service: "shop_db", Slot: 1, Snapshot: "4f2a91c7aaaa", Time: at}}
 	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", DeploymentId: "run", State: deployments.Failed, Backups: backups})
@@ -61,8 +61,8 @@ func TestWayBack(t *testing.T) {
 	wantTexts(t, b.page(t, "overview"), "exit 3", "Steps to restore the data")
 
 	b.serve("POST /skep/v1/stacks/{name}/return", nil, func(*http.Request) (proto.Message, error) {
-		w := &skepv1.WayBack{Text: "It is in a backup.", Steps: []*skepv1.WayBackStep{{Title: "stop", Commands: []string{"skep scale x=0"}}}}
-		return &skepv1.ReturnStackToResponse{Number: 1, Details: &skepv1.RollbackDetails{WayBack: w}}, nil
+		w := &skepv1.Runbook{Text: "It is in a backup.", Steps: []*skepv1.RunbookStep{{Title: "stop", Commands: []string{"skep scale x=0"}}}}
+		return &skepv1.ReturnStackToResponse{Number: 1, Details: &skepv1.RollbackDetails{Runbook: w}}, nil
 	})
 	wantTexts(t, b.plan(t, url.Values{"action": {"stackback"}, "stack": {"shop"}}), "It is in a backup.", "1. Stop<samp>skep scale x=0")
 }

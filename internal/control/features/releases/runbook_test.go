@@ -46,17 +46,17 @@ func (s *shop) migrate(version string, succeeds, skips bool) *skepv1.DeploymentS
 	return d
 }
 
-func (s *shop) wayBackOf(d *skepv1.DeploymentSummary) string {
-	return core.WayBackText(rollback.WayBackOf(s.state.View(), d, time.Now()))
+func (s *shop) runbookOf(d *skepv1.DeploymentSummary) string {
+	return core.RunbookText(rollback.RunbookOf(s.state.View(), d, time.Now()))
 }
 
-// returnTo rolls the stack back, and returns the way back in the response.
+// returnTo rolls the stack back, and returns the runbook in the response.
 func (s *shop) returnTo(revision uint64) string {
 	s.Helper()
 	resp, err := releases.NewHistory(s.ops).ReturnStackTo(s.ctx, &skepv1.ReturnStackToRequest{Stack: "shop", Number: revision})
 	s.check(err)
 	s.settle()
-	return core.WayBackText(resp.GetDetails().GetWayBack())
+	return core.RunbookText(resp.GetDetails().GetRunbook())
 }
 
 func (s *shop) transfer(t *skepv1.VolumeTransfer) {
@@ -76,43 +76,43 @@ func (s *shop) wantParts(text string, parts ...string) {
 	}
 }
 
-func TestWayBackPrecedesTheFirstAttempt(t *testing.T) {
+func TestRunbookPrecedesTheFirstAttempt(t *testing.T) {
 	s := newShop(t)
 	steps := []string{"skep scale shop_web=0 shop_worker=0\n", "skep volume restore shop_db --backup before2\n", "skep rollback shop 1"}
-	s.wantParts(s.wayBackOf(s.migrate("2", false, false)), append([]string{"before2 of shop_db (", "old)", "are lost"}, steps...)...)
+	s.wantParts(s.runbookOf(s.migrate("2", false, false)), append([]string{"before2 of shop_db (", "old)", "are lost"}, steps...)...)
 	s.wantParts(s.returnTo(0), steps...)
 	second := s.migrate("3", false, false)
-	s.wantParts(s.wayBackOf(second), append([]string{"If the damage began with deployment 3", "--backup before3`"}, steps...)...)
+	s.wantParts(s.runbookOf(second), append([]string{"If the damage began with deployment 3", "--backup before3`"}, steps...)...)
 
 	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
-	s.wantParts(s.wayBackOf(second))
+	s.wantParts(s.runbookOf(second))
 	if got := core.Reruns(s.state.View(), "shop"); !slices.Equal(got, []string{"shop_migrate"}) {
 		t.Errorf("the next deployment runs %q again", got)
 	}
 	s.transfer(&skepv1.VolumeTransfer{Id: "u", Reverts: "t"})
-	s.wantParts(s.wayBackOf(second), steps...)
+	s.wantParts(s.runbookOf(second), steps...)
 
 	s.migrate("4", true, false)
-	s.wantParts(s.wayBackOf(second))
-	s.wantParts(s.wayBackOf(s.migrate("5", false, false)), "shop_db --backup before5\n")
+	s.wantParts(s.runbookOf(second))
+	s.wantParts(s.runbookOf(s.migrate("5", false, false)), "shop_db --backup before5\n")
 }
 
-func TestWayBackFromASuccess(t *testing.T) {
+func TestRunbookAfterASuccess(t *testing.T) {
 	s := newShop(t)
 	s.migrate("2", true, false)
 	d := s.migrate("3", true, false)
-	s.wantParts(s.wayBackOf(d))
+	s.wantParts(s.runbookOf(d))
 	d.Regression = new(skepv1.Regression)
-	s.wantParts(s.wayBackOf(d), "--backup before3\n", "skep rollback shop 2")
+	s.wantParts(s.runbookOf(d), "--backup before3\n", "skep rollback shop 2")
 	s.wantParts(s.returnTo(2), "--backup before3\n", "skep rollback shop 2")
 	s.wantParts(s.returnTo(1), "--backup before2\n", "skep rollback shop 1")
 	s.wantParts(s.returnTo(3))
 }
 
-func TestWayBackAfterASkippedBackup(t *testing.T) {
+func TestRunbookAfterASkippedBackup(t *testing.T) {
 	s := newShop(t)
-	s.wantParts(s.wayBackOf(s.migrate("2", false, true)))
-	s.wantParts(s.wayBackOf(s.migrate("3", false, false)), "An earlier migration has no such backup", "--backup before3\n")
+	s.wantParts(s.runbookOf(s.migrate("2", false, true)))
+	s.wantParts(s.runbookOf(s.migrate("3", false, false)), "An earlier migration has no such backup", "--backup before3\n")
 }
 
 func TestKeptSnapshots(t *testing.T) {
@@ -127,12 +127,12 @@ func TestKeptSnapshots(t *testing.T) {
 	}
 }
 
-func TestWayBackFromTheFixOfAnUnstableRelease(t *testing.T) {
+func TestRunbookAfterTheFixOfAnUnstableRelease(t *testing.T) {
 	s := newShop(t)
 	d := s.migrate("2", true, false)
 	d.Regression = &skepv1.Regression{Services: []string{"shop_web"}, LastAt: d.GetEnded()}
 	s.write(func(tx *store.Tx) error { return core.PutSummary(tx, rand.Reader, d) })
-	s.wantParts(s.wayBackOf(s.migrate("3", false, false)), "--backup before3", "--backup before2", "skep rollback shop 1")
+	s.wantParts(s.runbookOf(s.migrate("3", false, false)), "--backup before3", "--backup before2", "skep rollback shop 1")
 }
 
 func TestUnstableReleaseKeepsLaterOnes(t *testing.T) {
@@ -146,21 +146,21 @@ func TestUnstableReleaseKeepsLaterOnes(t *testing.T) {
 	s.wantParts(rollback.AdviseAfterRegression(s.state.View(), d).Command(), "skep rollback shop_web 1")
 }
 
-func TestWayBackSkipsEarlierIncidents(t *testing.T) {
+func TestRunbookSkipsEarlierIncidents(t *testing.T) {
 	s := newShop(t)
 	s.migrate("2", true, false)
 	s.returnTo(1)
 	s.migrate("3", false, false)
 	s.returnTo(1)
 	d := s.migrate("4", false, false)
-	s.wantParts(s.wayBackOf(d), "before deployment 3 is in backup before3", "--backup before4`", "--backup before2`", "--backup before3\n")
+	s.wantParts(s.runbookOf(d), "before deployment 3 is in backup before3", "--backup before4`", "--backup before2`", "--backup before3\n")
 
-	s.wantParts(s.wayBackOf(d), "skep rm --service shop_migrate\n") // which still runs
+	s.wantParts(s.runbookOf(d), "skep rm --service shop_migrate\n") // which still runs
 	_, err := s.ops.RemoveService(s.ctx, &api.RemoveServiceRequest{ServiceId: s.service("migrate").GetId()})
 	s.check(err)
 	for _, name := range []string{"web", "worker"} {
 		s.edit(name, func(spec *api.ServiceSpec) { spec.GetReplicated().Replicas = 0 })
 	}
 	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
-	s.wantParts(s.wayBackOf(d), "has been restored", "skep rollback shop ")
+	s.wantParts(s.runbookOf(d), "has been restored", "skep rollback shop ")
 }
