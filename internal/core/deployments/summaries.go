@@ -43,6 +43,11 @@ func Summaries(s *store.Snapshot, stack string) []*skepv1.DeploymentSummary {
 	return Histories().Get(s, stack).GetSummaries()
 }
 
+// IsLastChange reports whether no later deployment in a stack's summaries has changed a service.
+func IsLastChange(summaries []*skepv1.DeploymentSummary, d *skepv1.DeploymentSummary) bool {
+	return !slices.ContainsFunc(summaries, func(other *skepv1.DeploymentSummary) bool { return other.GetRevision() > d.GetRevision() })
+}
+
 // AllSummaries returns those of all stacks in a snapshot's scope, ordered by stack.
 func AllSummaries(s *store.Snapshot) (all []*skepv1.DeploymentSummary) {
 	for _, h := range Histories().List(s, "") {

@@ -5,11 +5,11 @@
 package grants
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -48,17 +48,10 @@ func Argument(g *skepv1.StackGrant) string {
 // Describe names what a grant allows, as in "mount /srv/media:ro".
 func Describe(g *skepv1.StackGrant) string { return strings.TrimSpace(g.GetKind() + " " + Argument(g)) }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:@+=,-]*$`)
-
 // Command returns the command that adds a grant. It is quoted for a shell, because a repository chooses the name.
 func Command(g *skepv1.StackGrant) string {
 	words := []string{"skep", "allow", g.GetKind(), Argument(g), "--stack", g.GetStack()}
-	for i, word := range words {
-		if !plainWord.MatchString(word) {
-			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
+	return printable.Command(slices.DeleteFunc(words, func(word string) bool { return word == "" })...)
 }
 
 // Same reports whether two grants are for the same stack and object. They may differ in write access.

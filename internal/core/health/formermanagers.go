@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/exposure"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
@@ -29,7 +29,7 @@ func exposureNotes(e *evaluation) (notes []*skepv1.Problem) {
 		notes = append(notes, &skepv1.Problem{
 			Code: problemcode.CredentialsExposed, Kind: OfSwarm, Subject: "removed manager " + name,
 			Text: fmt.Sprintf("removed manager %s knew these credentials, which are still valid: %s. If its disk may be stolen, replace them "+
-				"as %s describes. Otherwise run `skep nodes dismiss %s`", name, credentialList(valid), exposure.Steps, shellWord(name)),
+				"as %s describes. Otherwise run `skep nodes dismiss %s`", name, credentialList(valid), exposure.Steps, printable.Command(name)),
 		})
 	}
 	return notes
@@ -71,9 +71,9 @@ func workerBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
 // ReadableBackupsText says what the backups on a worker expose, and how to remove them.
 func ReadableBackupsText(node string, b *skepv1.ReadableBackups) string {
 	key := path.Join(b.GetDirectory(), "backup.key")
-	paths := []string{shellWord(key)}
+	paths := []string{printable.Command(key)}
 	for _, file := range b.GetFiles() {
-		paths = append(paths, shellWord(path.Join(b.GetDirectory(), file)))
+		paths = append(paths, printable.Command(path.Join(b.GetDirectory(), file)))
 	}
 	opens := "opens"
 	if b.GetLocked() {
@@ -81,14 +81,4 @@ func ReadableBackupsText(node string, b *skepv1.ReadableBackups) string {
 	}
 	return fmt.Sprintf("worker %s keeps backups with the swarm's keys and secrets: %s %s %s. Unless you need them to undo an upgrade, "+
 		"run `sudo rm -- %s` on that node", node, key, opens, strings.Join(b.GetFiles(), ", "), strings.Join(paths, " "))
-}
-
-var inertWord = regexp.MustCompile(`^[\w./][\w./+@:-]*$`)
-
-// shellWord quotes a text that a node has chosen, for a command that a user may paste.
-func shellWord(text string) string {
-	if inertWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

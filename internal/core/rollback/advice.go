@@ -62,8 +62,7 @@ func Advise(s *store.Snapshot, req Request) Advice {
 // AdviseAfterRegression returns the rollback of an unstable deployment. If later ones have changed the stack, only a
 // service that has crashed returns, so that their changes stay.
 func AdviseAfterRegression(s *store.Snapshot, d *skepv1.DeploymentSummary) Advice {
-	isLater := func(other *skepv1.DeploymentSummary) bool { return other.GetRevision() > d.GetRevision() }
-	if !slices.ContainsFunc(deployments.Summaries(s, d.GetStack()), isLater) {
+	if deployments.IsLastChange(deployments.Summaries(s, d.GetStack()), d) {
 		return Advise(s, Request{Stack: d.GetStack(), Revision: d.GetRevision()})
 	}
 	for _, c := range deployments.Suspects(s, d) {

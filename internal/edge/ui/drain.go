@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -28,7 +29,8 @@ func (c *caller) drainOf(ctx context.Context, form url.Values, title string) (sw
 	name := found.Node.Description.Hostname
 	// A leader that cannot report on a drain cannot pace one either.
 	left, err := c.skep.Draining(ctx, found.Node.ID)
-	return found.Node, &plan{Title: title + " " + name, Back: address("node", "name", name), Command: "skep drain " + quoted(name)}, left, err
+	command := printable.Command("skep", "drain", name)
+	return found.Node, &plan{Title: title + " " + name, Back: address("node", "name", name), Command: command}, left, err
 }
 
 // planDrain begins a paced drain. As with `skep drain`, the user must accept it if a task cannot move safely.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -64,12 +65,14 @@ func editVariables(current, base, edited []string) (result, flags []string) {
 	result = slices.Clone(current)
 	for _, variable := range base {
 		if !slices.ContainsFunc(edited, sameName(variable)) {
-			result, flags = slices.DeleteFunc(result, sameName(variable)), append(flags, "--env-rm", quoted(variableName(variable)))
+			result = slices.DeleteFunc(result, sameName(variable))
+			flags = append(flags, "--env-rm", printable.Command(variableName(variable)))
 		}
 	}
 	for _, variable := range edited {
 		if !slices.Contains(base, variable) {
-			result, flags = append(slices.DeleteFunc(result, sameName(variable)), variable), append(flags, "--env-add", quoted(variable))
+			result = append(slices.DeleteFunc(result, sameName(variable)), variable)
+			flags = append(flags, "--env-add", printable.Command(variable))
 		}
 	}
 	if slices.IsSorted(current) { // as after a deployment, so that the next one finds no difference in the order

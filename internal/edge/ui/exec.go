@@ -21,6 +21,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -61,7 +62,7 @@ func planExec(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	p.Lines = []planfmt.Line{{Text: "run the command in " + name + ", without input, and show its output for up to a minute"}}
 	p.Command, p.Seen = "skep exec "+name, container+" "+command
 	for _, arg := range args {
-		p.Command += " " + quoted(arg)
+		p.Command += " " + printable.Command(arg)
 	}
 	p.Apply = func(ctx context.Context) (string, error) { return c.exec(ctx, container, args) }
 	return p, nil

@@ -141,16 +141,6 @@ func plain(err error) string {
 	return strings.TrimPrefix(text, "Error response from daemon: ")
 }
 
-// quoted returns a text as one word of a shell command.
-func quoted(text string) string {
-	if text != "" && !strings.ContainsFunc(text, func(r rune) bool {
-		return !strings.ContainsRune("=-_./:,@+", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
-	}) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 func sortedSet(list []string) []string {
 	slices.Sort(list)
 	return slices.Compact(list)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -14,7 +15,7 @@ import (
 func planRenew(_ context.Context, c *caller, form url.Values) (*plan, error) {
 	host := form.Get("host")
 	return &plan{
-		Title: "Renew the certificate of " + host, Back: "routes", Command: "skep https renew " + quoted(host), Seen: host,
+		Title: "Renew the certificate of " + host, Back: "routes", Command: "skep https renew " + printable.Command(host), Seen: host,
 		Lines: []planfmt.Line{{
 			Text: "a new certificate is ordered, which counts towards the authority's rate limits",
 			More: []string{"the current one is served until then"},

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/devdir"
 )
@@ -70,7 +71,7 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		if len(lines) == 0 {
 			return p, nil
 		}
-		p.Command = "skep nodes " + command + " " + quoted(name)
+		p.Command = "skep nodes " + command + " " + printable.Command(name)
 		moves, err := c.skep.PlanNode(ctx, node.ID, spec)
 		if err != nil {
 			return p, err
@@ -227,12 +228,12 @@ func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
 		}
 		spec.Labels[key] = strings.TrimSpace(value)
 		if before, is := had[key]; !is || before != spec.Labels[key] {
-			command = append(command, "--label-add", quoted(key+"="+spec.Labels[key]))
+			command = append(command, "--label-add", printable.Command(key+"="+spec.Labels[key]))
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(had)) {
 		if _, still := spec.Labels[key]; !still {
-			command = append(command, "--label-rm", quoted(key))
+			command = append(command, "--label-rm", printable.Command(key))
 		}
 	}
 	return strings.Join(command, " "), nil

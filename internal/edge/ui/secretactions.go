@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -22,7 +23,7 @@ func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		return p, err
 	}
 	name := found.Secret.Spec.Name
-	p.Title, p.Command = "New value for "+name, "skep secret rotate "+quoted(name)+" < FILE"
+	p.Title, p.Command = "New value for "+name, "skep secret rotate "+printable.Command(name)+" < FILE"
 	value := typed(form, "value")
 	p.Lines = []planfmt.Line{{Text: name + " gets a new value; the current one is kept until the next rotation"}}
 	if strings.TrimSpace(value) == "" {
@@ -45,7 +46,7 @@ func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 // planUnrotate restores the previous value of a secret.
 func planUnrotate(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	name := form.Get("secret")
-	p := &plan{Title: "Roll back the secret " + name, Back: "secrets", Command: "skep secret rollback " + quoted(name)}
+	p := &plan{Title: "Roll back the secret " + name, Back: "secrets", Command: "skep secret rollback " + printable.Command(name)}
 	answer, err := c.skep.PlanRotation(ctx, name, skepclient.RotationRequest{Rollback: true})
 	if err != nil {
 		return p, err
@@ -87,7 +88,7 @@ func planCreate(kind string, form url.Values, create func(context.Context, swarm
 	if strings.HasSuffix(value, "\n") && kind == "secret" {
 		p.Lines[0].More = []string{"the value ends with a line break, which is part of the secret"}
 	}
-	p.Command, p.Seen = "docker "+kind+" create "+quoted(name)+" FILE", name
+	p.Command, p.Seen = "docker "+kind+" create "+printable.Command(name)+" FILE", name
 	p.Apply = func(ctx context.Context) (string, error) {
 		return "", create(ctx, swarm.Annotations{Name: name}, []byte(value))
 	}

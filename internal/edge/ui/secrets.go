@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // maxContent is the number of bytes of a config that its page shows.
@@ -81,7 +82,7 @@ func configPage(v *view) []section {
 	head.Facts.add("Created", whenStamp(c.GetMeta().GetCreatedAt()))
 	head.Facts.add("Size", sizeSpan(int64(len(data))))
 	head.Facts.add("Template driver", text(c.GetSpec().GetTemplating().GetName()))
-	inspect := "`docker config inspect --pretty " + quoted(model.NameOf(c)) + "` prints all of it."
+	inspect := "`docker config inspect --pretty " + printable.Command(model.NameOf(c)) + "` prints all of it."
 	if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
 		return []section{head.section(), card("content-card", "Content", nothing("The content is not UTF-8 text", inspect).block("binary"))}
 	}

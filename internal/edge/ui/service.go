@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -100,7 +101,7 @@ func (v *view) settings(s *api.Service) facts {
 	var command, networks, secrets, configs, mounts, variables, constraints, labels []span
 	if words := slices.Concat(c.GetCommand(), c.GetArgs()); len(words) > 0 {
 		for i, w := range words {
-			words[i] = quoted(w)
+			words[i] = printable.Command(w)
 		}
 		command = []span{output(strings.Join(words, " "))}
 	}

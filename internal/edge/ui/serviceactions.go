@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -146,7 +147,7 @@ func planImage(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if image != imageName(container.Image) { // the same name keeps its digest
 		container.Image = image
 	}
-	p.Command = "docker service update --image " + quoted(image) + " " + s.Spec.Name
+	p.Command = "docker service update --image " + printable.Command(image) + " " + s.Spec.Name
 	return c.planUpdate(ctx, s, p)
 }
 

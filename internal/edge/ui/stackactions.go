@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/composegen"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -104,7 +105,7 @@ func (c *caller) runningStack(ctx context.Context, name string) (composegen.Stac
 // planRemoveStack removes a stack, once the user has typed its name.
 func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	name, confirmation := form.Get("stack"), strings.TrimSpace(form.Get("confirm"))
-	p := &plan{Title: "Remove " + name, Back: address("stack", "name", name), Command: "skep rm " + quoted(name), Fields: []field{
+	p := &plan{Title: "Remove " + name, Back: address("stack", "name", name), Command: "skep rm " + printable.Command(name), Fields: []field{
 		{Name: "confirm", Label: "To confirm, type the name of the stack", Type: "text", Value: confirmation},
 	}}
 	objects, err := deploy.ObjectsOf(ctx, c.Client, name)

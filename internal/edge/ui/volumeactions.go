@@ -18,6 +18,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -73,7 +74,7 @@ func planMove(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		return p, err
 	}
 	p.showTransfer(t, "from node "+t.GetFrom()+", "+sizeText(float64(t.GetBytes())))
-	p.Command = "skep volume move " + quoted(slot) + " --to " + quoted(t.GetTo())
+	p.Command = "skep volume move " + printable.Command(slot) + " --to " + printable.Command(t.GetTo())
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.MoveVolume(ctx, &skepv1.MoveVolumeRequest{Name: slot, Node: t.GetToNodeId()})
 		return "", err
@@ -108,7 +109,8 @@ func planRestore(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	}
 	p.showTransfer(t, append(more, planfmt.SinceBackup(t.GetSinceBackup())...)...)
 	p.Warning = "The service continues without the data that was written after " + taken + "."
-	p.Command = fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", quoted(slot), backup.GetSnapshot(), quoted(t.GetTo()))
+	p.Command = fmt.Sprintf("skep volume restore %s --backup %.8s --node %s",
+		printable.Command(slot), backup.GetSnapshot(), printable.Command(t.GetTo()))
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.RestoreVolume(ctx, &skepv1.RestoreVolumeRequest{Backup: backup, Node: t.GetToNodeId()})
 		return "", err
@@ -166,7 +168,7 @@ func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		Text: slot + " restarts on the old copy on node " + t.GetFrom(),
 		More: []string{"another revert undoes this one, unless the node with the copy in use is lost"},
 	}}
-	p.Command, p.Seen = "skep volume revert "+quoted(slot), t.GetId()
+	p.Command, p.Seen = "skep volume revert "+printable.Command(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.RevertVolume(ctx, &skepv1.VolumeSelector{Name: slot})
 		return "", err
@@ -185,7 +187,7 @@ func planCancel(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		effect = "if it has begun to write in place, no task starts on that data until you repeat the restore"
 	}
 	p.Lines = []planfmt.Line{{Text: "cancel the " + transfers.Title(t), More: []string{effect}}}
-	p.Command, p.Seen = "skep volume cancel "+quoted(slot), t.GetId()
+	p.Command, p.Seen = "skep volume cancel "+printable.Command(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.CancelTransfer(ctx, &skepv1.VolumeSelector{Name: slot})
 		return "", err
@@ -219,7 +221,7 @@ func planBackup(test bool) func(context.Context, *caller, url.Values) (*plan, er
 		case config.Mode == backups.Stop:
 			what += ": " + slot + " is stopped while the last changes are copied"
 		}
-		p.Lines, p.Command, p.Seen = []planfmt.Line{{Text: what}}, "skep volume "+command+" "+quoted(slot), what
+		p.Lines, p.Command, p.Seen = []planfmt.Line{{Text: what}}, "skep volume "+command+" "+printable.Command(slot), what
 		p.Apply = func(ctx context.Context) (string, error) {
 			_, err := c.skep.RequestBackup(ctx, &skepv1.RequestBackupRequest{Name: slot, Test: test})
 			return "", err

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/users"
 )
 
@@ -52,5 +53,5 @@ func expiryText(me *skepv1.WhoAmI, file string) string {
 	case file == "":
 		return text + "renew it before that with `skep user renew`"
 	}
-	return text + "renew it before that with `skep --host " + ShellWord(file) + " user renew`, which rewrites that file"
+	return text + "renew it before that with `skep --host " + printable.Command(file) + " user renew`, which rewrites that file"
 }

@@ -3,11 +3,12 @@ package cmdutil
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // Setting is a setting of an object that an add command would replace.
@@ -28,7 +29,7 @@ func (s Setting) keep() string {
 	}
 	var flags []string
 	for _, value := range s.Values {
-		flags = append(flags, "--"+s.Flag+" "+ShellWord(value))
+		flags = append(flags, "--"+s.Flag+" "+printable.Command(value))
 	}
 	return strings.Join(flags, " ")
 }
@@ -58,12 +59,4 @@ func (a *App) ConfirmResets(c *cobra.Command, object string, mayAsk bool, settin
 		a.Warn(fmt.Sprintf("this command resets the settings of %s that it omits: to keep them, repeat it with %s", object, flags))
 	}
 	return nil
-}
-
-// ShellWord quotes text for a shell, if necessary.
-func ShellWord(text string) string {
-	if regexp.MustCompile(`^[\w@%+=:,./-]+$`).MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // fromStdin is the value of --join that reads the token from standard input.
@@ -51,12 +51,12 @@ func (c commandLine) with(flag string) string {
 			values = many.GetSlice()
 		}
 		for _, v := range values {
-			words = append(words, "--"+f.Name+"="+cmdutil.ShellWord(v))
+			words = append(words, "--"+f.Name+"="+printable.Command(v))
 		}
 	})
 	words = append(words, "--"+flag)
 	for _, arg := range c.flags.Args() {
-		words = append(words, cmdutil.ShellWord(arg))
+		words = append(words, printable.Command(arg))
 	}
 	return strings.Join(words, " ")
 }
