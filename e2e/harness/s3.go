@@ -14,8 +14,7 @@ const (
 	S3SecretKey = "n0t/f0r+anyone"
 )
 
-// ServeS3 runs SeaweedFS at an address of a network namespace until the end of the test, and returns its URL. Only one
-// can run on a host at a time, because SeaweedFS has sockets with fixed names in /tmp.
+// ServeS3 runs SeaweedFS at an address of a network namespace until the end of the test, and returns its URL.
 func ServeS3(t *testing.T, netns, addr string) string {
 	t.Helper()
 	const users = `{"identities": [{"name": "skep", "credentials": [{"accessKey": "` + S3KeyID + `", "secretKey": "` + S3SecretKey + `"}],
@@ -25,9 +24,10 @@ func ServeS3(t *testing.T, netns, addr string) string {
 		t.Fatal(err)
 	}
 	Run(t, "nsenter", "--net="+netns, "ip", "link", "set", "lo", "up")
-	server := exec.CommandContext(t.Context(), "nsenter", "--net="+netns, "weed", "server", "-dir="+dir, "-ip="+addr,
-		"-master.volumeSizeLimitMB=64", "-volume.max=50", "-s3", "-s3.config="+filepath.Join(dir, "users.json"))
-	server.Dir = dir
+	// SeaweedFS has sockets with fixed names in /tmp, so each server gets its own. The program itself may be in /tmp.
+	const withOwnTmp = `exec 3<"$(command -v weed)"; mount --bind "$0" /tmp; cd /tmp; exec /proc/self/fd/3 "$@"`
+	server := exec.CommandContext(t.Context(), "nsenter", "--net="+netns, "unshare", "--mount", "sh", "-ec", withOwnTmp, dir,
+		"server", "-dir=/tmp", "-ip="+addr, "-master.volumeSizeLimitMB=64", "-volume.max=50", "-s3", "-s3.config=/tmp/users.json")
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}
