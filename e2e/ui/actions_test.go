@@ -3,6 +3,7 @@ package ui
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,6 +56,11 @@ func (p *tab) apply(t *testing.T, texts ...string) {
 		}
 		return nil
 	})
+	// An error means that the page is navigating, which it does only after a success.
+	dialog, _ := chromedp.Run(p.ctx, chromedp.Evaluate[string](`document.querySelector('dialog[open]')?.innerText ?? ''`))
+	if strings.Contains(dialog, "the swarm has changed since you saw the plan") {
+		t.Fatalf("the plan was not applied:\n%s", dialog)
+	}
 }
 
 // browseStack deploys a stack from a file, changes it, and rolls it back.
