@@ -103,7 +103,8 @@ func TestWebhook(t *testing.T) {
 		t.Helper()
 		select {
 		case message := <-messages:
-			if strings.Count(message, "service shop_") > strings.Count(message, "is still broken") {
+			const cause = "Cause: service shop_"
+			if strings.Count(message, "service shop_") > strings.Count(message, "is still broken")+strings.Count(message, cause) {
 				t.Errorf("the message %q has lines about services", message)
 			}
 			for _, text := range texts {
@@ -133,7 +134,7 @@ func TestWebhook(t *testing.T) {
 
 	bad, _ := g.push(t, "Migrate", "migration", "echo no such column; false")
 	d := g.awaitVerdict(t, "shop", bad, skepv1.DeploymentSummary_FAILED)
-	wantMessage(bad+" Migrate", "failed", "service shop_migrate is still broken: deploy a fix")
+	wantMessage(bad+" Migrate", "failed", "service shop_migrate is still broken: deploy a fix", "Cause: service shop_migrate")
 	g.await(t, "m1", "shop", "commit "+bad)
 	status := g.Want(t, "skep status || true", bad, "runs "+second, "skep deployments shop "+d.GetId()[:8])
 	_, problems, _ := strings.Cut(status, "Problems:")

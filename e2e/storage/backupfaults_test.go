@@ -256,7 +256,7 @@ func (s *backupSwarm) loseNode(t *testing.T) {
 	s.Dev(t, "cut", "w1")
 	s.WantProblem(t, s.m, 2*time.Minute, "w1", "down")
 	s.refused(t, "volume restore lost", "may still run there")
-	s.refused(t, "nodes rm m1 --yes", "is not down")
+	s.refused(t, "nodes rm m1 --yes", "is the manager that this command is connected to")
 	s.must(t, "nodes rm w1 --yes", "removed node w1")
 	s.WantProblem(t, s.m, time.Minute, "`skep volume restore lost.1`. It is from", "skep volume revert")
 	time.Sleep(10 * time.Second) // longer than the restart delay
