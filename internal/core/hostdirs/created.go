@@ -64,8 +64,17 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, existing map[string]stri
 	return "", nil
 }
 
-// NoteRestored records that a node has a directory from a backup, if the swarm has created it on one that is down or gone.
-func NoteRestored(tx *store.Tx, random io.Reader, dir string, node *api.Node) error {
+// NoteRestored records that a node has a directory of some slots from a backup. It replaces the one that the swarm has
+// created on a node that is down or gone, and what the slots had on a removed node is not left behind.
+func NoteRestored(tx *store.Tx, random io.Reader, dir string, slots []*skepv1.Slot, node *api.Node) error {
+	isReplaced := func(u *skepv1.BindUse) bool {
+		return u.GetNodeId() != "" && tx.Snapshot().Node(u.GetNodeId()) == nil && hostpath.Within(dir, u.GetPath())
+	}
+	for _, slot := range slots {
+		if err := forget(tx, random, slot.GetService(), isReplaced); err != nil {
+			return err
+		}
+	}
 	if d := Directory(tx.Snapshot(), dir); d == nil || !down(tx.Snapshot().Node(d.GetNodeId())) {
 		return nil
 	}

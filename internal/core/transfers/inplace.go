@@ -104,7 +104,7 @@ func holdPlaces(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error 
 // releasePlaces ends the holds on the data that a transfer has replaced.
 func releasePlaces(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	for _, dir := range Paths(t) {
-		if err := hostdirs.NoteRestored(tx, random, dir, tx.Snapshot().Node(t.GetToNodeId())); err != nil {
+		if err := hostdirs.NoteRestored(tx, random, dir, t.GetSlots(), tx.Snapshot().Node(t.GetToNodeId())); err != nil {
 			return err
 		}
 	}
