@@ -152,6 +152,7 @@ END
 	interrupt("sleep 0.5")
 	interrupt("grep -q 'restoring image' out")
 	s.eventually(t, "skep nodes")
+	s.eventually(t, "{ skep status || true; } >out; grep 'The recovery has yet to restore it' out && ! grep 'skep volume re' out")
 	s.wantFailure(t, restore, `^app_db +waiting .* free`, "incomplete")
 	s.Sh(t, "test ! -s log/starts; mount -o remount,size=1g "+dataRoot+"/volumes")
 	interrupt("test -n \"$(find " + dataRoot + "/volumes -type f -size +1M)\"")

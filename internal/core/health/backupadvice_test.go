@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -31,6 +32,7 @@ func TestAdviceOnBackups(t *testing.T) {
 		node, schedule string
 		status         *skepv1.BackupStatus
 		accepted       bool
+		awaited        *skepv1.RecoveryPlace
 		want, not      string
 	}{
 		"no backup":   {node: "gone", schedule: "@daily", want: "release web.1`. That leaves volume data on node gone unused. No backup of the data is known", not: "skep volume restore"},
@@ -39,6 +41,16 @@ func TestAdviceOnBackups(t *testing.T) {
 		"former dump": {
 			node: "gone", schedule: "@daily", status: status("old", true),
 			want: "`skep volume dump old.1 -o FILE`, then run `skep volume release web.1`", not: ended,
+		},
+		"pending recovery": {
+			node: "gone", schedule: "@daily", status: status("web", false),
+			awaited: &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}},
+			want:    "`skep backup restore --from`", not: "skep volume re",
+		},
+		"failed recovery": {
+			node: "gone", schedule: "@daily", status: status("web", false),
+			awaited: &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}, Error: "damaged"},
+			want:    "`skep volume restore web.1`", not: "yet to restore",
 		},
 		"label removed":         {node: "n1", status: status("web", false), want: ended, not: "skep volume release"},
 		"renamed without label": {node: "n1", status: status("old", false), want: "`skep volume dismiss web`", not: "skep volume release"},
@@ -52,8 +64,12 @@ func TestAdviceOnBackups(t *testing.T) {
 			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelStorage)}}
 		})
 		tx := store.Begin(w.state, w.state.Index()+1, at(0))
+		level := feature.LevelStorage
+		if c.awaited != nil {
+			level = feature.LevelRecovery
+		}
 		errs := []error{
-			tx.RaiseLevel(rand.Reader, feature.LevelStorage, ""), backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
+			tx.RaiseLevel(rand.Reader, level, ""), backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
 		}
 		for _, service := range []string{"old", "web"} {
 			errs = append(errs, volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
@@ -62,6 +78,9 @@ func TestAdviceOnBackups(t *testing.T) {
 		}
 		if c.status != nil {
 			errs = append(errs, backups.Put(tx, rand.Reader, c.status))
+		}
+		if c.awaited != nil {
+			errs = append(errs, recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{c.awaited}}))
 		}
 		if c.accepted {
 			errs = append(errs, backups.AcceptEnd(tx, rand.Reader, &skepv1.Slot{Service: "web", Slot: 1}))
