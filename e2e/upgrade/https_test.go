@@ -83,7 +83,7 @@ func TestUpgradeToRouter(t *testing.T) {
 	}
 	exported, err := u.Skep(t, "m1", "policy", "export", "--all")
 	before, _ := os.ReadFile(filepath.Join(dir, "policy.yaml"))
-	if want := string(before) + "hosts:\n  - host: shop.test\n    team: shop"; err != nil || strings.TrimSpace(exported) != want {
+	if want := string(before) + "hosts:\n  - host: shop.test\n    team: shop\ngrants: []"; err != nil || strings.TrimSpace(exported) != want {
 		t.Errorf("the export is\n%s\nwant\n%s\n%v", exported, want, err)
 	}
 }

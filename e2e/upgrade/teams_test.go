@@ -47,6 +47,7 @@ egress:
   - rule: none
     stack: shop
 hosts: []
+grants: []
 `
 
 // TestUpgradePolicy upgrades a swarm whose users and rules a level 6 version stored. Teams and scoped rules are rejected
