@@ -173,6 +173,7 @@ func writeDockerStack(project, built string) error {
 			return fmt.Errorf("service %s has no deploy section", name)
 		}
 		delete(s, "depends_on")
+		delete(s, "pull_policy")
 		if s["build"] != nil {
 			delete(s, "build")
 			s["image"] = built
