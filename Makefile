@@ -335,7 +335,7 @@ screenshots: deps-e2e e2e-programs ## write pictures of all views of the web UI 
 		cp $${pair%:*}.png "$(CURDIR)/docs/use/browser/$${pair#*:}.png"; done
 
 .PHONY: bench
-bench: deps-bench build buildkit ## print the benchmark table and write bench/results, in 35 minutes (root)
+bench: deps-bench build buildkit ## print the benchmark table and write bench/results, in 20 to 35 minutes (root)
 	@./tools/docker-engine-29.sh $(BIN)/docker-engine-29 # takes minutes the first time
 	$(GO) run ./bench -bin $(BIN)
 	-SKEP_BENCH=1 $(GO) test -count=1 -v -run '^TestBrowser(Budget|Lines)$$' ./e2e/ui # the web UI's CPU time and memory
