@@ -6,7 +6,8 @@ import "strings"
 func Command(words ...string) string {
 	out := make([]string, len(words))
 	for i, w := range words {
-		plain := w != "" && !strings.ContainsFunc(w, func(r rune) bool {
+		isExpanded := strings.HasPrefix(w, "=") // by zsh, to the path of a program
+		plain := w != "" && !isExpanded && !strings.ContainsFunc(w, func(r rune) bool {
 			return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_./:=@,+%", r)
 		})
 		if out[i] = w; !plain {
