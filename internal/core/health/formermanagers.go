@@ -71,14 +71,14 @@ func workerBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
 // ReadableBackupsText says what the backups on a worker expose, and how to remove them.
 func ReadableBackupsText(node string, b *skepv1.ReadableBackups) string {
 	key := path.Join(b.GetDirectory(), "backup.key")
-	paths := []string{printable.Command(key)}
+	paths := []string{key}
 	for _, file := range b.GetFiles() {
-		paths = append(paths, printable.Command(path.Join(b.GetDirectory(), file)))
+		paths = append(paths, path.Join(b.GetDirectory(), file))
 	}
 	opens := "opens"
 	if b.GetLocked() {
 		opens = "opens, with the unlock key,"
 	}
 	return fmt.Sprintf("worker %s keeps backups with the swarm's keys and secrets: %s %s %s. Unless you need them to undo an upgrade, "+
-		"run `sudo rm -- %s` on that node", node, key, opens, strings.Join(b.GetFiles(), ", "), strings.Join(paths, " "))
+		"run `sudo rm -- %s` on that node", node, key, opens, strings.Join(b.GetFiles(), ", "), printable.Command(paths...))
 }

@@ -60,10 +60,7 @@ func planExec(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		args = list
 	}
 	p.Lines = []planfmt.Line{{Text: "run the command in " + name + ", without input, and show its output for up to a minute"}}
-	p.Command, p.Seen = "skep exec "+name, container+" "+command
-	for _, arg := range args {
-		p.Command += " " + printable.Command(arg)
-	}
+	p.Command, p.Seen = "skep exec "+name+" "+printable.Command(args...), container+" "+command
 	p.Apply = func(ctx context.Context) (string, error) { return c.exec(ctx, container, args) }
 	return p, nil
 }

@@ -146,7 +146,12 @@ func (s situation) isRetryAdvisable() bool {
 // isHeadWithdrawn reports whether the last deployment of the branch's newest commit was rolled back or canceled.
 func (s situation) isHeadWithdrawn() bool {
 	d := deployments.Select(s.deployments, s.git.GetStatus().GetHead().GetId())
-	return d.GetUndoneBy() != "" || len(d.GetRolledBack()) > 0 || d.GetState() == deployments.Stopped
+	return isRolledBack(d) || d.GetState() == deployments.Stopped
+}
+
+// isRolledBack reports whether a user or an automatic rollback has undone some of a deployment.
+func isRolledBack(d *skepv1.DeploymentSummary) bool {
+	return d.GetUndoneBy() != "" || len(d.GetRolledBack()) > 0
 }
 
 // abandonedJob returns the job or migration that still runs although its deployment has been given up, or "".
@@ -177,8 +182,7 @@ func (s situation) deploymentStep(d *skepv1.DeploymentSummary) span {
 		return cancel[0]
 	}
 	isRelease := (d.GetState() == deployments.Deployed || d.GetState() == deployments.Deploying) && d.GetRollback() == nil
-	isUndone := d.GetUndoneBy() != "" || len(d.GetRolledBack()) > 0
-	if isRelease && !isUndone && d.GetRevision() != 0 && deployments.IsLastChange(s.deployments, d) {
+	if isRelease && !isRolledBack(d) && d.GetRevision() != 0 && deployments.IsLastChange(s.deployments, d) {
 		if advice := rollback.Advise(s.s, rollback.Request{Stack: s.stack, Revision: d.GetRevision()}); advice.Revision != 0 {
 			return s.returnButton("stack", advice)
 		}

@@ -100,10 +100,7 @@ func (v *view) settings(s *api.Service) facts {
 	}
 	var command, networks, secrets, configs, mounts, variables, constraints, labels []span
 	if words := slices.Concat(c.GetCommand(), c.GetArgs()); len(words) > 0 {
-		for i, w := range words {
-			words[i] = printable.Command(w)
-		}
-		command = []span{output(strings.Join(words, " "))}
+		command = []span{output(printable.Command(words...))}
 	}
 	for _, n := range task.GetNetworks() {
 		networks = append(networks, link(cmp.Or(v.s.Network(n.GetTarget()).GetSpec().GetAnnotations().GetName(), n.GetTarget()), "networks"))
