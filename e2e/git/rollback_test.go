@@ -190,7 +190,7 @@ func (f *forge) leaderOtherThan(t *testing.T, node string) string {
 	return leader
 }
 
-// TestRollbackAfterRestart restarts a crashing commit, as people do, and then follows the advice.
+// TestRollbackAfterRestart restarts a crashing commit, as users do, and then follows the advice.
 func TestRollbackAfterRestart(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()

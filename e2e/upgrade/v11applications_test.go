@@ -1,12 +1,10 @@
 package upgrade
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -78,17 +76,7 @@ func (a *applicationsOfV11) allTasks(t *testing.T) []string {
 
 func (a *applicationsOfV11) wantNoProblem(t *testing.T, client string) {
 	t.Helper()
-	harness.Eventually(t, time.Minute, "status reports no problem", func() error {
-		out, err := a.Try(t, client+" --json status")
-		var status struct{ Problems []string }
-		if err != nil || json.Unmarshal([]byte(out), &status) != nil {
-			return harness.Unexpected(out, err)
-		}
-		if len(status.Problems) > 0 {
-			return harness.Unexpected(strings.Join(status.Problems, "\n"), nil)
-		}
-		return nil
-	})
+	wantOnlyProblems(t, func() (string, error) { return a.Try(t, client+" --json status") })
 }
 
 // wantUndisturbed checks with both clients that the swarm is healthy, and that the unchanged commit replaces no task.

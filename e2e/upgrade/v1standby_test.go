@@ -3,6 +3,7 @@ package upgrade
 import (
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,14 +73,21 @@ func (s oldStandby) upgraded(t *testing.T) {
 // wantNoProblem waits until status reports nothing but the standby that oldStandby keeps from being updated.
 func wantNoProblem(t *testing.T, s *harness.Swarm) {
 	t.Helper()
+	status := func() (string, error) { return s.Skep(t, "m1", "--json", "status") }
+	wantOnlyProblems(t, status, "also mounts volume unverified")
+}
+
+// wantOnlyProblems waits until each problem in the JSON that readStatus returns contains one of some texts.
+func wantOnlyProblems(t *testing.T, readStatus func() (string, error), allowed ...string) {
+	t.Helper()
 	harness.Eventually(t, time.Minute, "status reports no problem", func() error {
-		out, err := s.Skep(t, "m1", "--json", "status")
+		out, err := readStatus()
 		var status struct{ Problems []string }
 		if err != nil || json.Unmarshal([]byte(out), &status) != nil {
 			return harness.Unexpected(out, err)
 		}
 		for _, text := range status.Problems {
-			if !strings.Contains(text, "also mounts volume unverified") {
+			if !slices.ContainsFunc(allowed, func(part string) bool { return strings.Contains(text, part) }) {
 				return harness.Unexpected(text, nil)
 			}
 		}
