@@ -66,7 +66,7 @@ func (x *exchange) connect(t *task, out *http.Request) (*directConn, error) {
 	if out.Context().Err() != nil {
 		return nil, context.Cause(out.Context())
 	}
-	pool := t.direct.pool(t, x.route.authority)
+	pool := t.direct.pool(t, out.URL.Host)
 	if c := pool.take(); c != nil {
 		return c, nil
 	}

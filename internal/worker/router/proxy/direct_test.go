@@ -165,7 +165,7 @@ func tcpTask(t *testing.T, respond func(*http.Request) string) (*task, <-chan ne
 	web := newTask(newPool(p), taskSpec{Task: taskAt("web", 1), protocol: HTTP})
 	t.Cleanup(web.remove)
 	return web, accepted, func(method string) result {
-		x := &exchange{r: httptest.NewRequest(method, "/", nil), route: new(route)}
+		x := &exchange{r: httptest.NewRequest(method, "/", nil)}
 		return read(x.sendDirect(web, x.r))
 	}
 }

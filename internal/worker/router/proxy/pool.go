@@ -35,11 +35,25 @@ type pool struct {
 
 // members is an immutable list of ready tasks.
 type members struct {
+	service  *Service // nil if it was removed
 	tasks    []*task
 	shares   []share          // nil if all tasks have the same weight
 	sessions map[string]*task // by task.session; nil without sticky sessions
 	onDemand bool
 	replaced chan struct{} // closed when the pool has another list
+}
+
+// authority returns the authority under which these tasks serve a route. The route may be from an earlier table, whose
+// port they no longer accept.
+func (m *members) authority(r *route) string {
+	if m.service != r.service {
+		for _, current := range m.service.Routes {
+			if current.Host == r.Host && current.Path == r.Path {
+				return authorityOf(current)
+			}
+		}
+	}
+	return r.authority
 }
 
 func newPool(p *Proxy) *pool {
@@ -59,7 +73,7 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 	for _, t := range old.tasks {
 		unused[t.taskSpec] = t
 	}
-	next := &members{replaced: make(chan struct{})}
+	next := &members{service: s, replaced: make(chan struct{})}
 	if s != nil {
 		byWeight := map[uint32][]*task{}
 		for _, ready := range s.Tasks {
@@ -99,14 +113,14 @@ func (p *pool) enter() error {
 	return nil
 }
 
-// acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
-// task at all, it waits for one. It prefers the task of a sticky session.
-func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*task, error) {
+// acquire selects a task that was not tried yet, with its authority for a route, and counts a request as in flight to it.
+// If the service has no ready task at all, it waits for one. It prefers the task of a sticky session.
+func (p *pool) acquire(ctx context.Context, r *route, session string, tried []*task) (*task, string, error) {
 	for {
 		m := p.members.Load()
 		if len(m.tasks) == 0 {
 			if err := p.hold(ctx); err != nil {
-				return nil, err
+				return nil, "", err
 			}
 			continue
 		}
@@ -115,10 +129,10 @@ func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*tas
 			t = p.choose(m, tried)
 		}
 		if t == nil {
-			return nil, errAllTried
+			return nil, "", errAllTried
 		}
 		if t.acquire() { // else it was removed just now
-			return t, nil
+			return t, m.authority(r), nil
 		}
 	}
 }

@@ -103,7 +103,7 @@ func (t *table) addService(s *Service, p *pool) {
 			Route: spec, service: s, pool: p, segments: decodedSegments(spec.Path), loose: looseSegments(spec.Path),
 			allowPaths: allowPaths, usersPaths: usersPaths, address: spec.Host + spec.Path,
 			ratePaths: ratePaths, auth: auth, buckets: p.buckets, headers: headers, stickyCookie: cookie,
-			authority: net.JoinHostPort(strings.TrimPrefix(spec.Host, "*."), strconv.Itoa(int(spec.Port))),
+			authority: authorityOf(spec),
 		}
 		at := t.addSite(spec.Host)
 		at.routes = append(at.routes, r)
@@ -114,6 +114,10 @@ func (t *table) addService(s *Service, p *pool) {
 			}
 		}
 	}
+}
+
+func authorityOf(r Route) string {
+	return net.JoinHostPort(strings.TrimPrefix(r.Host, "*."), strconv.Itoa(int(r.Port)))
 }
 
 func loosePaths(paths []string) (list [][]string) {

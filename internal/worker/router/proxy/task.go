@@ -78,7 +78,7 @@ type connectError struct{ error }
 // dial connects to the task for a route's authority. A connection that is not pooled is for an upgrade, and so for
 // HTTP/1.1.
 func (t *task) dial(ctx context.Context, authority string, pooled bool) (net.Conn, error) {
-	name, portText, _ := net.SplitHostPort(authority) // made by addService
+	name, portText, _ := net.SplitHostPort(authority) // made by authorityOf
 	port, _ := strconv.ParseUint(portText, 10, 16)
 	timeout, _ := ctx.Value(connectKey{}).(time.Duration)
 	connecting, cancel := context.WithTimeout(ctx, cmp.Or(timeout, connectTimeout))

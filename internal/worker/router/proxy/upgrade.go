@@ -34,7 +34,7 @@ func requestedUpgrade(r *http.Request) string {
 // upgrade sends an upgrade request on a connection of its own. If the task agrees, it joins the two connections and
 // returns at once, so that the memory of the request is freed and the task does not count as busy.
 func (x *exchange) upgrade(t *task, out *http.Request) error {
-	backend, err := t.dial(out.Context(), x.route.authority, false)
+	backend, err := t.dial(out.Context(), out.URL.Host, false)
 	if err != nil {
 		return err
 	}
