@@ -71,6 +71,13 @@ const (
 	HTTPS Protocol = "https"
 )
 
+func (p Protocol) scheme() string {
+	if p == HTTPS {
+		return "https"
+	}
+	return "http"
+}
+
 // Service is a service with its routes and its ready tasks.
 type Service struct {
 	Name   string

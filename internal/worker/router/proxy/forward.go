@@ -47,15 +47,12 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 		r.Header["Connection"], r.Header["Upgrade"] = []string{"Upgrade"}, []string{upgrade}
 	}
 	out := &x.out
-	*out, x.url = *r, url.URL{Scheme: "http", Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
+	*out, x.url = *r, url.URL{Scheme: s.Protocol.scheme(), Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
 	out.RequestURI, out.Close, out.Body, out.URL = "", false, nil, &x.url
 	if x.route.auth != nil {
 		x.route.auth.setIdentity(out, x.granted)
 	}
 	x.table.hideSessions(out.Header, s)
-	if s.Protocol == HTTPS {
-		out.URL.Scheme = "https"
-	}
 	if s.Strip {
 		setPath(out.URL, cmp.Or(rest, "/"))
 	} else {
@@ -127,7 +124,7 @@ func (x *exchange) statusOf(err error) int {
 		return statusClientGone
 	case x.upload != nil && x.upload.broken.Load():
 		return http.StatusBadRequest
-	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld) || errors.Is(err, errTooManyRequests):
+	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld) || errors.Is(err, errTooManyRequests) || errors.Is(err, errGuardAdded):
 		return http.StatusServiceUnavailable
 	case !unsent && isNetError && netError.Timeout():
 		return http.StatusGatewayTimeout

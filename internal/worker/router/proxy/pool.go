@@ -43,19 +43,6 @@ type members struct {
 	replaced chan struct{} // closed when the pool has another list
 }
 
-// authority returns the authority under which these tasks serve a route. The route may be from an earlier table, whose
-// port they no longer accept.
-func (m *members) authority(r *route) string {
-	if m.service != r.service {
-		for _, current := range m.service.Routes {
-			if current.Host == r.Host && current.Path == r.Path {
-				return authorityOf(current)
-			}
-		}
-	}
-	return r.authority
-}
-
 func newPool(p *Proxy) *pool {
 	created := &pool{proxy: p, passwords: newPasswords(), recorder: recorder{responses: responses{}}}
 	created.members.Store(&members{replaced: make(chan struct{})})
@@ -113,14 +100,14 @@ func (p *pool) enter() error {
 	return nil
 }
 
-// acquire selects a task that was not tried yet, with its authority for a route, and counts a request as in flight to it.
-// If the service has no ready task at all, it waits for one. It prefers the task of a sticky session.
-func (p *pool) acquire(ctx context.Context, r *route, session string, tried []*task) (*task, string, error) {
+// acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
+// task at all, it waits for one. It prefers the task of a sticky session. It also returns the configuration with that task.
+func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*task, *Service, error) {
 	for {
 		m := p.members.Load()
 		if len(m.tasks) == 0 {
 			if err := p.hold(ctx); err != nil {
-				return nil, "", err
+				return nil, nil, err
 			}
 			continue
 		}
@@ -129,10 +116,10 @@ func (p *pool) acquire(ctx context.Context, r *route, session string, tried []*t
 			t = p.choose(m, tried)
 		}
 		if t == nil {
-			return nil, "", errAllTried
+			return nil, nil, errAllTried
 		}
 		if t.acquire() { // else it was removed just now
-			return t, m.authority(r), nil
+			return t, m.service, nil
 		}
 	}
 }

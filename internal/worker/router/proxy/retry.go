@@ -23,7 +23,7 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 	var failed, silent []*task
 	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
 	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
-		t, authority, err := x.route.pool.acquire(x.r.Context(), x.route, x.session(), slices.Concat(failed, silent))
+		t, current, err := x.route.pool.acquire(x.r.Context(), x.session(), slices.Concat(failed, silent))
 		if errors.Is(err, errAllTried) && len(silent) > 0 {
 			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
 			continue
@@ -31,17 +31,19 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 		if err != nil {
 			return cmp.Or(failure, err)
 		}
+		if x.route.lacksGuardOf(current) {
+			t.release()
+			return errGuardAdded
+		}
 		if failure != nil { // the transport may still read the request of an earlier attempt
 			out = out.WithContext(context.WithValue(x.r.Context(), connectKey{}, timeout))
 		}
-		if authority != out.URL.Host {
-			out.URL = new(*out.URL)
-			out.URL.Host = authority
-		}
+		authority, routed := x.route.authorityIn(current)
+		setTarget(out, t.protocol, authority)
 		switch failure = x.attempt(t, out, upgrade); {
 		case failure == nil || !x.repeatable(failure):
 			return failure
-		case !unanswered(failure):
+		case !unanswered(failure) || !routed: // a closed network drops packets to the port of a removed route
 			failed = append(failed, t)
 		case !silentSince.IsZero() && time.Since(silentSince) >= limit:
 			return failure
