@@ -193,7 +193,7 @@ func (w wiki) draining(t *testing.T) {
 func (w wiki) status(t *testing.T) {
 	w.label(t, "wiki_api", "--label-add", "skep.https=wiki.test/api=8080")
 	w.label(t, "wiki_admin", "--replicas", "0")
-	w.want(t, "m1", "https://wiki.test/api", "502")
+	w.want(t, "m1", "https://wiki.test/api", "502 Bad Gateway")
 	w.WantProblem(t, "m1", time.Minute, "wiki_api", "does not listen at port 8080, only at port 3000")
 	w.WantProblem(t, "m1", time.Minute, "https://admin.wiki.test has no ready task")
 	if out, err := w.Skep(t, "", "explain", "https://wiki.test/api"); err == nil || !strings.Contains(out, "0 of 1 task ready") {

@@ -32,7 +32,7 @@ services:
 func TestReadinessAndScaling(t *testing.T) {
 	s := newRoutedSwarm(t, 3, 1, "w1")
 	p := s.NewProject(t, "shop", scaledStack)
-	p.Must(t, "", "deploy")
+	p.Must(t, "", "deploy --wait")
 	s.wantCertificate(t, "web.test")
 	s.createSite(t, "preview", 0, "skep.scale=0..1")
 	stop := s.load(t, "https://web.test/?delay=200ms", 8, time.Millisecond)
