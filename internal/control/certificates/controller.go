@@ -29,7 +29,7 @@ type Config struct {
 	State replica.State
 	// Services runs the jobs for DNS-01.
 	Services Services
-	// AwaitRouters blocks until all connected routers serve the state of a raft index.
+	// AwaitRouters blocks until the routers of all nodes that are not down serve the state of a raft index.
 	AwaitRouters func(ctx context.Context, index uint64) error
 	Log          *slog.Logger
 	// Clock is the leader's clock; nil means time.Now.

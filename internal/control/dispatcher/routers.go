@@ -76,18 +76,27 @@ func (n *networks) cutDrain(taskID string, l *leaving) {
 	n.settle(taskID, l)
 }
 
-// AwaitRouters blocks until all connected routers serve the state of a raft index, or returns ctx's error. It keeps
-// waiting while this manager is not the leader.
+// AwaitRouters blocks until the routers of all nodes that are not down serve the state of a raft index, or returns ctx's
+// error. It keeps waiting while this manager is not the leader.
 func (d *Dispatcher) AwaitRouters(ctx context.Context, index uint64) error {
 	n := d.networks
 	return n.await(ctx, func() bool {
-		for id, w := range n.watchers {
-			if n.routes.Routes(id) && (w.routes || w.acked < min(w.routesSent, index)) {
+		for id := range n.routes.RoutingNodes() {
+			if n.routerIsBehind(id, index) {
 				return false
 			}
 		}
 		return n.version >= index
 	})
+}
+
+// routerIsBehind reports whether a node's router may serve an earlier state than that of a raft index. Callers hold mu.
+func (n *networks) routerIsBehind(nodeID string, index uint64) bool {
+	w := n.watchers[nodeID]
+	if w == nil { // it keeps serving while its daemon restarts or looks for the new leader
+		return n.table.Reports(nodeID)
+	}
+	return w.routes || w.acked < min(w.routesSent, index)
 }
 
 // recordPorts stores the ports that the images of a node's tasks expose. They are kept with the tasks, so that a new

@@ -44,7 +44,10 @@ func withRoute(t *testing.T, test func(routeRig)) {
 			errs := []error{tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "")}
 			for _, id := range []string{"n1", "n2"} {
 				n := model.Clone(tx.Snapshot().Node(id))
-				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
+				n.Description.Engine = &api.EngineDescription{
+					Labels:  map[string]string{routespec.RouterLabel: "true"},
+					Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
+				}
 				if id == "n1" {
 					n.Attachments = []*api.NetworkAttachment{{Network: network, Addresses: []string{"10.0.1.9/24"}}}
 				}
@@ -109,6 +112,41 @@ func TestRoutersGetTasksAtTheExposedPort(t *testing.T) {
 			t.Errorf("the router is not stopped: %v", got)
 		}
 	})
+}
+
+// A new leader has no stream to any router at first.
+func TestDisconnectedRouterIsAwaited(t *testing.T) {
+	for name, then := range map[string]func(routeRig){
+		"until it has the state": func(r routeRig) {
+			r.programmed("n1", &skepv1.ProgrammedRequest{Version: r.watch("n1", r.sessions["n1"]).next().GetVersion()})
+		},
+		"until its node is down": func(r routeRig) {
+			r.update(func(tx *store.Tx) error {
+				n := model.Clone(tx.Snapshot().Node("n1"))
+				n.Status.State = api.NodeStatus_DOWN
+				return tx.Update(n)
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRoute(t, func(r routeRig) {
+				r.streams["n1"].end()
+				synctest.Wait()
+				done := make(chan error, 1)
+				go func() { done <- r.d.AwaitRouters(r.Context(), r.state.View().Index()) }()
+				if synctest.Wait(); len(done) > 0 {
+					r.Fatal("AwaitRouters did not wait")
+				}
+				then(r)
+				if synctest.Wait(); len(done) == 0 {
+					r.Fatal("AwaitRouters still waits")
+				}
+				if err := <-done; err != nil {
+					r.Error(err)
+				}
+			})
+		})
+	}
 }
 
 func TestTaskIsWithdrawnAfterItsLastRequest(t *testing.T) {

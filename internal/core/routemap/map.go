@@ -274,8 +274,8 @@ func weights(service *api.Service, backends []routes.Backend) map[bool]uint32 {
 
 func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }
 
-// Routes reports whether a node runs a router.
-func (m *Map) Routes(nodeID string) bool { return m.routers[nodeID] != nil }
+// RoutingNodes returns the IDs of the nodes that run a router.
+func (m *Map) RoutingNodes() iter.Seq[string] { return maps.Keys(m.routers) }
 
 // Unserved reports whether a service has routes, but no task that takes their requests.
 func (m *Map) Unserved(serviceID string) bool {

@@ -321,7 +321,7 @@ func TestUI(t *testing.T) {
 			}))
 	})
 	m, _ := routemap.New(s)
-	if !m.Routes("manager") || m.Routes("worker") {
+	if !slices.Equal(slices.Collect(m.RoutingNodes()), []string{"manager"}) {
 		t.Error("not exactly the manager routes")
 	}
 	m.Apply(write(t, s, func(tx *store.Tx) error { return tx.Create(service("web", "b.test a.test/x")) }))
