@@ -15,11 +15,8 @@ import (
 // aliveWithin is how recent a write to a target suggests that its swarm still runs.
 const aliveWithin = time.Hour
 
-// printPlan lists what a recovery brings back, and what it does not.
+// printPlan lists what a recovery brings back, and what it does not. The warnings go to standard error, also with --json.
 func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
-	if a.JSON {
-		return nil
-	}
 	r := plan.GetRecovery()
 	if plan.GetBegun() {
 		a.Infof("This swarm is being recovered from the target, with these backups.")
@@ -28,7 +25,7 @@ func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 			cmdutil.Ago(r.GetSavedAt().AsTime()), cmdutil.ByteSize(int64(recoveryplan.Bytes(r))))
 	}
 	rows, warnings := planRows(r)
-	if len(rows) > 0 {
+	if len(rows) > 0 && !a.JSON {
 		a.Infof("")
 		if err := a.Table([]string{"DATA", "SERVICES", "NODE", "BACKUP", "BACKUP SIZE", "FILE SYSTEM HERE"}, rows); err != nil {
 			return err
@@ -44,10 +41,10 @@ func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 		warnings = append(warnings, "the recovered swarm replaces the empty one that this node is in")
 	}
 	for _, warning := range slices.Concat(plan.GetWarnings(), warnings) {
-		a.Infof("warning: %s", warning)
+		a.Warn(warning)
 	}
 	if plan.GetRefusal() != "" {
-		a.Infof("warning: %s", plan.GetRefusal())
+		a.Warn(plan.GetRefusal())
 	}
 	return nil
 }
