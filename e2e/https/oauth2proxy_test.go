@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
 	"github.com/skep-dev/skep/e2e/harness"
@@ -41,7 +43,7 @@ func TestOAuth2Proxy(t *testing.T) {
 	step := func(action chromedp.Action[chromedp.Void], want string) {
 		t.Helper()
 		if err := chromedp.Do(browser, action); err != nil {
-			t.Fatal(err)
+			t.Fatalf("the step that leads to %q: %v", want, err)
 		}
 		harness.Eventually(t, time.Minute, "the page shows "+want, func() error {
 			text, err := chromedp.Run(browser, chromedp.Evaluate[string]("document.body.innerText"))
@@ -103,5 +105,14 @@ func startBrowser(t *testing.T, lan *harness.ExternalHost, node string) context.
 	t.Cleanup(cancel)
 	browser, end := chromedp.NewContext(ctx, chromedp.WithAllocatorOptions(chromedp.ExecPath(launcher), chromedp.NoSandbox))
 	t.Cleanup(end)
+	// Mailpit reports a failed request with alert(), and a dialog that opens during a navigation blocks it.
+	noAlerts := chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+		_, err := cdp.Call(ctx, target, page.AddScriptToEvaluateOnNewDocument,
+			page.AddScriptToEvaluateOnNewDocumentParams{Source: "window.alert = console.error"})
+		return err
+	})
+	if err := chromedp.Do(browser, noAlerts); err != nil {
+		t.Fatal(err)
+	}
 	return browser
 }
