@@ -101,7 +101,7 @@ func (p *pool) enter() error {
 }
 
 // acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
-// task at all, it waits for one. It prefers the task of a sticky session. It also returns the configuration with that task.
+// task at all, it waits for one. It prefers the task of a sticky session. It also returns the task's configuration.
 func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*task, *Service, error) {
 	for {
 		m := p.members.Load()
