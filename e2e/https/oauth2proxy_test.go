@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
@@ -106,12 +105,8 @@ func startBrowser(t *testing.T, lan *harness.ExternalHost, node string) context.
 	browser, end := chromedp.NewContext(ctx, chromedp.WithAllocatorOptions(chromedp.ExecPath(launcher), chromedp.NoSandbox))
 	t.Cleanup(end)
 	// Mailpit reports a failed request with alert(), and a dialog that opens during a navigation blocks it.
-	noAlerts := chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
-		_, err := cdp.Call(ctx, target, page.AddScriptToEvaluateOnNewDocument,
-			page.AddScriptToEvaluateOnNewDocumentParams{Source: "window.alert = console.error"})
-		return err
-	})
-	if err := chromedp.Do(browser, noAlerts); err != nil {
+	noAlerts := page.AddScriptToEvaluateOnNewDocumentParams{Source: "window.alert = console.error"}
+	if _, err := chromedp.Call(browser, page.AddScriptToEvaluateOnNewDocument, noAlerts); err != nil {
 		t.Fatal(err)
 	}
 	return browser
