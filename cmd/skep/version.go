@@ -6,7 +6,7 @@ import (
 )
 
 // version is Skep's version. It is defined only here.
-const version = "1.2.0"
+const version = "1.3.0-dev"
 
 // build identifies the source that a binary was built from.
 type build struct {
