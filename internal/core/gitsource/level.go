@@ -1,8 +1,6 @@
 package gitsource
 
 import (
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -13,16 +11,6 @@ import (
 // HasSafeguards reports whether the swarm that gave an order has reached feature.LevelSafeguards.
 func HasSafeguards(o *skepv1.GitOrder) bool {
 	return feature.Level(o.GetLevel()) >= feature.LevelSafeguards
-}
-
-// Downgrade returns a copy of a status for a swarm below that level, in which no commit is held or planned.
-func Downgrade(status *skepv1.GitStatus) *skepv1.GitStatus {
-	old := proto.CloneOf(status)
-	old.Warnings, old.Replaced, old.Output = nil, nil, cleanText(Details(status), MaxOutput)
-	if old.GetState() == skepv1.GitStatus_WAITING {
-		old.State = skepv1.GitStatus_RETRYING
-	}
-	return old
 }
 
 // CheckJobLevel fails if the job of a record still runs on a node below that level, and so would ignore a feature.

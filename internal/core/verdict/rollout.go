@@ -32,7 +32,7 @@ func (j *judgment) byRollout() (v Verdict, isFinal bool) {
 	case rollout.HasCanaries(r) && p.GetWanted() > 0:
 		return j.byCanaries(), true
 	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS && p.GetWanted() == 0,
-		phase == rollout.Succeeded && j.Goal == Success && !j.Legacy && (j.sawUnfinished || next != nil || j.began()):
+		phase == rollout.Succeeded && j.Goal == Success && (j.sawUnfinished || next != nil || j.began()):
 		return j.finish(true), true
 	case r.GetWaiting() != nil && j.Progress.State == "":
 		j.Progress.State = r.GetWaiting().GetText()

@@ -36,7 +36,7 @@ func (j *judgment) byTasks() Verdict {
 	const seeLogs = "service %s: %s\nsee `skep logs %[1]s` and `skep explain %[1]s`"
 	p := j.Last
 	last := j.exits.observe(p, j.began(), j.Verdict.IsReached(), j.now)
-	hasFailureAction := rollout.Active(p.GetRollout()) && !p.GetIgnoresFailures() && !j.Legacy && j.Goal != Replicas
+	hasFailureAction := rollout.Active(p.GetRollout()) && !p.GetIgnoresFailures() && j.Goal != Replicas
 	switch gaveUp := p.GetGaveUp(); {
 	case hasFailureAction:
 	case gaveUp.GetPermanent():

@@ -33,8 +33,6 @@ type Subject struct {
 	// OwnsRollback is set if the rollout's ID is unknown, because an earlier leader began it. An automatic rollback that
 	// the wait then finds is that of its rollout.
 	OwnsRollback bool
-	// Legacy is set if the leader stores no rollouts.
-	Legacy bool
 	// Stall is nil unless services that do not exist yet wait for this one.
 	Stall *Stall
 }
@@ -114,7 +112,7 @@ func (j *judgment) stayedUp() bool {
 	switch {
 	case j.Goal == Started, j.Goal == Completed, j.Progress.Want == 0:
 		return true
-	case j.Goal == Success && !j.Legacy && !rollout.Finished(j.Last.GetRollout()):
+	case j.Goal == Success && !rollout.Finished(j.Last.GetRollout()):
 		return false
 	case j.Goal == Success && j.Last.GetStayedUp() && !j.Changed && !j.sawOutage:
 		return true

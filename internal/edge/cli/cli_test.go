@@ -88,7 +88,7 @@ func TestOutput(t *testing.T) {
 	}
 	f.Services["id-s_a"].ServiceStatus = &swarm.ServiceStatus{DesiredTasks: 1, CompletedTasks: 1}
 	s.Run(t, "ran once and succeeded", "ls")
-	f.Overview = `{"clusterId":"c1","leaderId":"n1","raftIndex":"42","nodes":[` +
+	f.Overview = `{"clusterId":"c1","leaderId":"n1","raftIndex":"42","quorum":{"voters":3,"reachable":2},"nodes":[` +
 		`{"id":"n1","hostname":"n1","role":"manager","state":"ready","availability":"active","address":"10.0.0.1",` +
 		`"reachability":"reachable","leader":true,"runningTasks":2},` +
 		`{"id":"n2","hostname":"n2","role":"manager","state":"down","availability":"active","reachability":"unreachable",` +

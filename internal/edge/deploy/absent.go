@@ -54,7 +54,7 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 		if slices.Contains(created, b.Source) || found.isDenied(b.Source) && !convertible(b, state, found) {
 			continue
 		}
-		// A node that is down or too old to answer is no reason to doubt a source that the stack already mounts.
+		// A node that does not answer is no reason to doubt a source that the stack already mounts.
 		if len(found.unanswered) > 0 && !found.isDenied(b.Source) && state.BoundAt(b) == b.Source {
 			continue
 		}

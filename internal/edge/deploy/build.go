@@ -21,7 +21,6 @@ import (
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -108,25 +107,13 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		p.warn(warning.Note, fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
 		return nil
 	}
-	if err := p.checkBuildSecrets(ctx, s.Build.Secrets); err != nil {
+	if err := buildsecrets.Values(s.Build.Secrets).Check(); err != nil {
 		return err
 	}
 	p.announceBuild(image, s)
 	out := buildsecrets.NewMasker(p.o.Err, s.Build.Secrets, p.stack.Mask.Text)
 	defer out.Flush() //nolint:errcheck // there is no other place to report to
 	return explainBuild(p.buildImage(ctx, s.Build, image, out))
-}
-
-// checkBuildSecrets fails if a build cannot get its secrets. An older manager would silently build without them.
-func (p *Deployment) checkBuildSecrets(ctx context.Context, secrets buildsecrets.Values) error {
-	if len(secrets) == 0 {
-		return nil
-	}
-	old, err := p.managerBelow(ctx, feature.LevelSafeguards)
-	if old != "" {
-		return fmt.Errorf("manager %s does not support build secrets: upgrade it to Skep %s", old, feature.SinceVersion(feature.LevelSafeguards))
-	}
-	return cmp.Or(err, secrets.Check())
 }
 
 // explainBuild adds the consequence and the next step to the error of a build, if there is one.

@@ -32,7 +32,7 @@ func (p *Deployment) buildDirectory(ctx context.Context, b *compose.Build, o cli
 	dir, _ := filepath.Rel(p.stack.Dir, b.Context) // the key only decides which files are reused
 	key := p.stack.Name + " " + filepath.ToSlash(dir) + " " + b.Dockerfile
 	cached, err := p.skep.BuildFiles(ctx, key)
-	if err != nil { // an older node, or a fault that the build reports
+	if err != nil { // the build reports the fault
 		return p.sendContext(ctx, b, o, nil, out)
 	}
 	o.BuildID = buildcontext.BuildIDPrefix + key

@@ -85,7 +85,7 @@ type Options struct {
 	Waits bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout, plus the time that old tasks take to stop.
 	Timeout time.Duration
-	// Message is recorded with the revisions of the deployment, if RecordsMessage reports that the swarm can do so.
+	// Message is recorded with the revisions of the deployment, if the leader runs it.
 	Message string
 
 	// Concurrency is the number of independent requests to send at once. Zero means one.
@@ -123,9 +123,8 @@ type Deployment struct {
 	planned string
 	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
 	supersedes bool
-	// leaderDeploys is set if the plan found that the leader can run the deployment, and recordsMessage if it keeps its
-	// message.
-	leaderDeploys, recordsMessage bool
+	// leaderDeploys is set if the plan found that the leader can run the deployment.
+	leaderDeploys bool
 	// summaryID is set once the leader has the deployment, and will store its verdict in that summary.
 	summaryID string
 	// awaited holds the results of waiting for services that others depend on.
@@ -312,7 +311,7 @@ func (p *Deployment) AwaitStart(ctx context.Context) error {
 }
 
 func (p *Deployment) newFeed() *feed {
-	return &feed{docker: p.docker, skep: p.skep, concurrency: p.o.Concurrency, canStream: p.o.Streams}
+	return &feed{skep: p.skep, concurrency: p.o.Concurrency, canStream: p.o.Streams}
 }
 
 // Rollouts returns the rollouts of the deployed services, by their keys in the files: as Wait last saw them, or as they
@@ -321,7 +320,7 @@ func (p *Deployment) Rollouts(ctx context.Context) map[string]*skepv1.Rollout {
 	if p.waited == nil {
 		p.waited = p.watches()
 		for _, w := range p.waited {
-			_ = w.poll(ctx, p.docker, p.skep) // the deployment's own error says more
+			_ = w.poll(ctx, p.skep) // the deployment's own error says more
 		}
 	}
 	out := map[string]*skepv1.Rollout{}

@@ -17,11 +17,10 @@ import (
 )
 
 // feed supplies the progress of the services in a wait. It polls first, and then reads a stream. Whenever that ends it
-// polls again, which reports the cause for each service and works with all versions.
+// polls again, which reports the cause for each service.
 type feed struct {
-	docker *client.Client
-	skep   *skepclient.Client
-	// concurrency is that of Options. canStream is unset for a client that buffers responses, and for an older manager.
+	skep *skepclient.Client
+	// concurrency is that of Options. canStream is unset for a client that buffers responses.
 	concurrency int
 	canStream   bool
 	// deadline is that of followWithin; zero for none.
@@ -36,7 +35,7 @@ type feed struct {
 }
 
 func feedOf(d *client.Client) *feed {
-	return &feed{docker: d, skep: skepclient.New(d), canStream: true}
+	return &feed{skep: skepclient.New(d), canStream: true}
 }
 
 // reading is the progress of one service, or why it is unknown.
@@ -73,11 +72,11 @@ func (f *feed) poll(ctx context.Context, watches []*watch) (readings []reading, 
 	readings, took := make([]reading, len(watches)), make([]time.Duration, len(watches))
 	parallel.ForEach(f.concurrency, watches, func(i int, w *watch) {
 		began := time.Now()
-		readings[i] = w.read(ctx, f.docker, f.skep)
+		readings[i] = w.read(ctx, f.skep)
 		took[i] = time.Since(began)
 	})
-	for i, w := range watches {
-		f.succeeded, longest = f.succeeded && readings[i].err == nil && !w.Legacy, max(longest, took[i])
+	for i := range watches {
+		f.succeeded, longest = f.succeeded && readings[i].err == nil, max(longest, took[i])
 	}
 	return readings, longest
 }
@@ -91,7 +90,7 @@ func (f *feed) awaitChange(ctx context.Context, watches []*watch) {
 	next := f.polled.Add(minPollInterval)
 	if resp, err := f.skep.AwaitServices(ctx, ids, f.version, pollInterval); err == nil {
 		f.version = resp.Version
-	} else { // an older manager, or a fault that the poll reports
+	} else { // the poll reports the fault
 		next = time.Now().Add(pollInterval)
 	}
 	_ = backoff.Sleep(ctx, time.Until(next)) // the caller checks ctx

@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/verdict"
 )
 
-// TestWaitStreams checks that a wait polls only before a stream, survives its loss, and polls an older manager.
+// TestWaitStreams checks that a wait polls only before a stream, survives its loss, and polls if it gets none.
 func TestWaitStreams(t *testing.T) {
 	const takes = 15 * time.Second
 	for name, c := range map[string]struct {
@@ -29,7 +29,7 @@ func TestWaitStreams(t *testing.T) {
 		"stream":        {time.Hour, 1, 1},
 		"leader change": {10 * time.Second, 2, 2},
 		"silent stream": {-1, int((takes-maxSilence)/pollInterval) + 1, 1},
-		"older manager": {0, int(takes/pollInterval) + 1, 1},
+		"no stream":     {0, int(takes/pollInterval) + 1, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start, requests := time.Now(), map[string]int{}

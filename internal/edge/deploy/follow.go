@@ -33,20 +33,14 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 		return err
 	}
 	f := &follower{Deployment: p, request: &skepv1.GetDeploymentRequest{Stack: p.stack.Name, Id: started.GetId()}, joined: started.GetJoined()}
-	if started.GetId() != "" {
-		if p.o.Submitted != nil {
-			p.o.Submitted()
-		}
-		err = f.follow(ctx)
+	if p.o.Submitted != nil {
+		p.o.Submitted()
 	}
+	err = f.follow(ctx)
 	switch {
 	case ctx.Err() != nil && f.record.GetEnded() == nil:
 		f.warn(warning.Rollout, f.interrupted(ctx))
 		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
-	case started.GetId() == "" || NotSupported(err):
-		p.warn(warning.Note, "note: the new leader is older than Skep 0.18.0, so this client continues the deployment")
-		p.supersedes = true
-		return p.Apply(ctx, planID)
 	case f.record.GetError() != "":
 		// The user sees the failure, so status need not report it.
 		_, _ = p.skep.CancelDeploymentByID(ctx, p.stack.Name, started.GetId())
@@ -88,8 +82,6 @@ func (f *follower) follow(ctx context.Context) error {
 			contact, f.request.Version = time.Now(), resp.GetVersion()
 			f.observe(resp.GetDeployment())
 			continue
-		case NotSupported(err):
-			return err
 		case !mayPass(err):
 			return fmt.Errorf("follow the deployment of stack %s: %w", f.stack.Name, err)
 		case time.Since(contact) > cmp.Or(f.o.Timeout, DefaultTimeout):

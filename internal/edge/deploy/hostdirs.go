@@ -114,7 +114,7 @@ func (h *hostDirPlan) isNew(b compose.Bind) bool {
 func (h *hostDirPlan) obstacle(dir string) string {
 	if len(h.found.unanswered) > 0 {
 		return "a node that did not answer may have it (" + strings.Join(h.found.unanswered, ", ") + "): " +
-			"deploy again once all nodes are up and upgraded, or create it on a node"
+			"deploy again once all nodes are up, or create it on a node"
 	}
 	for _, b := range h.binds {
 		source := path.Clean(b.Source)

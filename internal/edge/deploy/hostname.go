@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -25,7 +24,7 @@ func (p *Deployment) addHostname(ctx context.Context, ready *readyService) (err 
 	}
 	name, wanted := model.StableHostname(ready.spec.Name), false
 	if ready.before == nil {
-		wanted, err = p.getsHostname(ctx, ready.spec)
+		wanted, err = p.protects(ctx, ready.spec)
 	} else if c := ready.before.Spec.TaskTemplate.ContainerSpec; c != nil {
 		wanted = c.Hostname == name
 	}
@@ -54,18 +53,6 @@ func mountsAPISocket(m mount.Mount) bool {
 	return m.Type == mount.TypeBind && (isSocket(m.Source) || isSocket(m.Target) || hasSocket)
 }
 
-// getsHostname reports whether a new service is protected, and the swarm accepts its stable host name.
-func (p *Deployment) getsHostname(ctx context.Context, spec swarm.ServiceSpec) (bool, error) {
-	protected, err := p.protects(ctx, spec)
-	external := func(a swarm.NetworkAttachmentConfig) bool { return !p.ownsNetwork(a.Target) }
-	if !protected || !slices.ContainsFunc(spec.TaskTemplate.Networks, external) {
-		return protected, err
-	}
-	// In a shared network, older managers deny the name to users with a scope.
-	old, err := p.managerBelow(ctx, feature.LevelProjects)
-	return old == "", err
-}
-
 // protects reports whether the swarm has the tasks of a service wait for their data.
 func (p *Deployment) protects(ctx context.Context, spec swarm.ServiceSpec) (bool, error) {
 	stored, err := convert.StoreServiceSpec(spec, nil)
@@ -76,7 +63,7 @@ func (p *Deployment) protects(ctx context.Context, spec swarm.ServiceSpec) (bool
 		return volumes.ProtectedByLabels(stored), nil
 	}
 	on, err := p.volumeProtection(ctx)
-	if err != nil && !NotSupported(err) {
+	if err != nil {
 		return false, fmt.Errorf("read whether the swarm protects volumes: %w", err)
 	}
 	return on, nil

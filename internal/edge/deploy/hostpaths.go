@@ -7,8 +7,6 @@ import (
 	"path"
 	"slices"
 
-	"github.com/moby/moby/client"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -44,8 +42,6 @@ func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPat
 		switch {
 		case HasStatus(err, http.StatusForbidden):
 			return p.findPermittedPaths(ctx)
-		case NotSupported(err):
-			return p.noHostPaths(ctx)
 		case err != nil:
 			return hostPaths{}, fmt.Errorf("find the sources of bind mounts: %w", err)
 		}
@@ -100,17 +96,4 @@ func (h *hostPaths) add(resp *skepv1.FindHostPathsResponse) {
 			h.used = append(h.used, one.GetPath())
 		}
 	}
-}
-
-// noHostPaths returns the result for a manager that cannot ask the nodes.
-func (p *Deployment) noHostPaths(ctx context.Context) (found hostPaths, _ error) {
-	nodes, err := p.docker.NodeList(ctx, client.NodeListOptions{})
-	if err != nil {
-		return found, fmt.Errorf("list the nodes: %w", err)
-	}
-	for _, n := range nodes.Items {
-		found.unanswered = append(found.unanswered, n.Description.Hostname)
-	}
-	slices.Sort(found.unanswered)
-	return found, nil
 }

@@ -19,11 +19,11 @@ import (
 
 // This file compares the files, env files and profiles of a deployment with those that an imported stack remembers.
 
-// ImportedProject returns the record of an imported stack, or nil for any other. An older swarm has none, and a user
-// who may not read it cannot deploy either.
+// ImportedProject returns the record of an imported stack, or nil for any other. A user who may not read it cannot
+// deploy either.
 func ImportedProject(ctx context.Context, api *skepclient.Client, stack string) (*skepv1.ImportedProject, error) {
 	record, err := api.GetImportedProject(ctx, stack)
-	if err != nil && !HasStatus(err, http.StatusForbidden) && !NotSupported(err) {
+	if err != nil && !HasStatus(err, http.StatusForbidden) {
 		return nil, fmt.Errorf("read the files that stack %s remembers: %w", stack, err)
 	}
 	if len(record.GetFiles()) == 0 {

@@ -33,7 +33,6 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 	}
 	reads := []func(){
 		func() { _, _ = p.deployedServices(ctx) },
-		func() { _, _ = p.managers(ctx) },
 		func() { _, _ = p.defaultsRelease(ctx) },
 		func() { _, _ = p.importedProject(ctx) },
 	}
@@ -128,12 +127,6 @@ func (p *Deployment) generatedConfigs(ctx context.Context) (client.ConfigListRes
 func (p *Deployment) generatedSecrets(ctx context.Context) (client.SecretListResult, error) {
 	return lookup(p, objectKey{kind: "secrets"}, func() (client.SecretListResult, error) {
 		return p.docker.SecretList(ctx, client.SecretListOptions{Filters: p.generatedFilter()})
-	})
-}
-
-func (p *Deployment) managers(ctx context.Context) (client.NodeListResult, error) {
-	return lookup(p, objectKey{kind: "managers"}, func() (client.NodeListResult, error) {
-		return p.docker.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
 	})
 }
 

@@ -55,7 +55,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	if err := p.checkExternalNetworks(ctx, plan); err != nil {
 		return nil, err
 	}
-	p.supersedes, p.leaderDeploys, p.recordsMessage = plan.GetSupersedes(), plan.GetLeaderDeploys(), plan.GetRecordsMessage()
+	p.supersedes, p.leaderDeploys = plan.GetSupersedes(), plan.GetLeaderDeploys()
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
 		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
 	})
@@ -96,9 +96,6 @@ func Rejection(what string, plan *skepv1.StackPlan) error {
 		}
 		if strings.HasSuffix(text, "is not a valid repository/tag") {
 			text += ": write NAME or NAME:TAG in lower case, and set the variables in it"
-		}
-		if strings.HasSuffix(text, "network none not found") {
-			text += ": `network_mode: none` needs a leader with Skep 1.2.0 or later"
 		}
 		list = append(list, explainImmutable(text, s.GetKind(), s.GetName()))
 	}

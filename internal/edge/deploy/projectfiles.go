@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -99,18 +98,6 @@ func (p *Deployment) copiesFiles(deployed []swarm.Service) bool {
 
 // copyFiles converts the bind mounts of the stack. It fails if confirm, which may be nil, does.
 func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, found hostPaths, confirm func([]string) error) error {
-	old, err := p.managerBelow(ctx, feature.LevelProjects)
-	if err != nil {
-		return err
-	} else if old != "" {
-		return fmt.Errorf("manager %s does not support --copy-files: upgrade it to Skep %s", old, feature.SinceVersion(feature.LevelProjects))
-	}
-	if state.OldManager, err = p.managerBelow(ctx, feature.LevelSafeguards); err != nil {
-		return err
-	} else if state.OldManager != "" && len(p.stack.Files) > 0 {
-		return fmt.Errorf("manager %s does not support the entries of x-skep.files: upgrade it to Skep %s",
-			state.OldManager, feature.SinceVersion(feature.LevelSafeguards))
-	}
 	if err := p.readProjectState(ctx, &state); err != nil {
 		return err
 	}
@@ -120,9 +107,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	}
 	conversions := plan.Conversions()
 	plan.Apply()
-	if p.project = plan; state.OldManager == "" {
-		p.projectVolumes = plan.Records()
-	}
+	p.project, p.projectVolumes = plan, plan.Records()
 	created, err := p.planHostDirs(ctx, p.absoluteBinds(), state.Services, found)
 	if err != nil {
 		return err

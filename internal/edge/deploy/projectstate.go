@@ -106,11 +106,11 @@ type objectKey struct{ kind, name string }
 
 // readVolumes adds the volumes and their records to state.
 func (p *Deployment) readVolumes(ctx context.Context, state *projectfiles.State) (err error) {
-	if state.Volumes, err = p.recordedVolumes(ctx); err != nil && !NotSupported(err) {
+	if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
 		return err
 	}
 	list, err := p.projectVolumeRecords(ctx)
-	if err != nil && !NotSupported(err) {
+	if err != nil {
 		return fmt.Errorf("list the project's volumes: %w", err)
 	}
 	state.Records = map[string]*skepv1.ProjectVolume{}

@@ -193,8 +193,7 @@ func explainImmutable(refusal, kind, name string) string {
 		return refusal
 	}
 	return fmt.Sprintf("%s\nthe %s exists with other content, and belongs to another stack or to none: choose another name, "+
-		"for example `name: %s_2`, or write external: true. "+
-		"Before Skep 0.7.0, managers change no secret or config", refusal, kind, name)
+		"for example `name: %s_2`, or write external: true", refusal, kind, name)
 }
 
 // missingSecret is the error for a secret that neither the project nor the swarm has.

@@ -1,10 +1,8 @@
 package deploy
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -13,9 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -49,13 +45,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 	if err := p.externals(ctx); err != nil {
 		return err
 	}
-	if err := p.checkBoundPorts(ctx); err != nil {
-		return err
-	}
 	p.warnOfPartners()
-	if err := p.checkLabelLevels(ctx); err != nil {
-		return err
-	}
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
 	var unknown []error
 	for _, s := range p.stack.Services {
@@ -97,44 +87,6 @@ func (p *Deployment) prepare(ctx context.Context) error {
 	return p.explainImages(unknown)
 }
 
-// checkBoundPorts refuses ports that are bound to an address if a manager is too old to refuse them itself: it would
-// publish them at every address.
-func (p *Deployment) checkBoundPorts(ctx context.Context) error {
-	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Labels[netspec.PublishAddressLabel] != "" })
-	if i < 0 {
-		return nil
-	}
-	old, err := p.managerBelow(ctx, feature.LevelHosts)
-	if old == "" {
-		return err
-	}
-	return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
-		p.stack.Services[i].Key, old, feature.SinceVersion(feature.LevelHosts))
-}
-
-// checkLabelLevels refuses the labels that a manager is too old to refuse itself: it would store and ignore them.
-func (p *Deployment) checkLabelLevels(ctx context.Context) error {
-	supported := feature.LevelBase
-	for _, s := range p.stack.Services {
-		for _, key := range feature.ControllerLabels(&api.Annotations{Labels: s.Spec.Labels}) {
-			level := feature.LabelLevel(key)
-			if level <= supported {
-				continue
-			}
-			old, err := p.managerBelow(ctx, level)
-			if err != nil {
-				return err
-			}
-			if old != "" {
-				return fmt.Errorf("services.%s.deploy.labels: manager %s would ignore the label %s: upgrade it to Skep %s, or leave the label out",
-					s.Key, old, key, feature.SinceVersion(level))
-			}
-			supported = level
-		}
-	}
-	return nil
-}
-
 // warnOfPartners warns of affinity labels that name a service that is not in the files.
 func (p *Deployment) warnOfPartners() {
 	defined := map[string]bool{}
@@ -147,25 +99,6 @@ func (p *Deployment) warnOfPartners() {
 			p.warn(warning.Label, fmt.Sprintf("services.%s.deploy.labels: %s in these files", s.Key, text))
 		}
 	}
-}
-
-// managerBelow is ManagerBelow with one request for the whole deployment.
-func (p *Deployment) managerBelow(ctx context.Context, level feature.Level) (string, error) {
-	managers, err := p.managers(ctx)
-	if err != nil {
-		return "", fmt.Errorf("list managers: %w", err)
-	}
-	for _, n := range managers.Items {
-		if feature.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < level {
-			return cmp.Or(n.Description.Hostname, n.ID), nil
-		}
-	}
-	return "", nil
-}
-
-// ManagerBelow returns the name of a manager that does not support a level, or "" if all do.
-func ManagerBelow(ctx context.Context, docker *client.Client, level feature.Level) (string, error) {
-	return (&Deployment{docker: docker}).managerBelow(ctx, level)
 }
 
 // specOf returns the spec that the deployment writes for a service.
@@ -222,7 +155,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	if err != nil {
 		return "", err
 	}
-	p.warn(warning.Other, withoutLabelWarning(s, warnings)...)
+	p.warn(warning.Other, warnings...)
 	if !ready.skipped {
 		p.report("%s service %s", done, s.Spec.Name)
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -31,9 +30,6 @@ func (p *Deployment) LeaderDeploys() bool {
 	return p.leaderDeploys && len(p.stack.Services) > 0 && len(data) <= deployments.MaxBytes/2
 }
 
-// RecordsMessage reports whether the history will have the message of the deployment.
-func (p *Deployment) RecordsMessage() bool { return p.recordsMessage && p.LeaderDeploys() }
-
 // Submit is like Apply, but leaves the services to the leader, which calls Resume.
 func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDeploymentResponse, error) {
 	if err := p.objects(ctx); err != nil {
@@ -43,11 +39,6 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), submitTimeout)
 	defer cancel()
 	req := p.submission(planID)
-	if req.Timeout == 0 { // a leader of 1.1 would give an automatic rollback no time at all
-		if old, err := p.managerBelow(ctx, feature.LevelRecovery); old != "" || err != nil {
-			req.Timeout = DefaultTimeout
-		}
-	}
 	if p.o.SummaryID != nil {
 		req.SummaryID = p.o.SummaryID()
 	}
@@ -64,10 +55,7 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(0, p.o.Timeout)}
-	req.ProtectJobs, req.SkipBackup = p.isCautious(), p.o.SkipBackup
-	if p.recordsMessage {
-		req.Message = p.o.Message
-	}
+	req.ProtectJobs, req.SkipBackup, req.Message = p.isCautious(), p.o.SkipBackup, p.o.Message
 	for _, s := range p.stack.Services {
 		ready := p.ready[s.Key]
 		req.Services = append(req.Services, skepclient.DeploymentService{

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -20,7 +19,7 @@ import (
 func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *readyService) (left bool, err error) {
 	name := s.Spec.Name
 	w := newWatch(s.ID, verdict.Success)
-	failure := w.poll(ctx, p.docker, p.skep)
+	failure := w.poll(ctx, p.skep)
 	r := w.Last.GetRollout()
 	if r == nil {
 		return false, failure
@@ -35,10 +34,7 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	case !paused && s.JobStatus == nil:
 		failure = nil // the wait reports it
 	}
-	switch err := p.refresh(ctx, s.ID, skepclient.RefreshRequest{RegistryAuth: ready.auth, Defaults: newDefaults(s, ready)}); {
-	case errors.Is(err, skepclient.ErrNotSupported):
-		return false, failure // the leader is newer than this manager
-	case err != nil:
+	if err := p.refresh(ctx, s.ID, skepclient.RefreshRequest{RegistryAuth: ready.auth, Defaults: newDefaults(s, ready)}); err != nil {
 		return false, fmt.Errorf("refresh service %s: %w", name, err)
 	}
 	switch {

@@ -17,11 +17,11 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// StoredVariables returns the variables that the swarm stores, by stack: for one, or for all if stack is "". An older
-// swarm has none, and a user who may not read them cannot deploy either.
+// StoredVariables returns the variables that the swarm stores, by stack: for one, or for all if stack is "". A user
+// who may not read them cannot deploy either.
 func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) (map[string]compose.Stored, error) {
 	list, err := api.ListVariablesForDeployment(ctx, stack)
-	if err != nil && !HasStatus(err, http.StatusForbidden) && !NotSupported(err) {
+	if err != nil && !HasStatus(err, http.StatusForbidden) {
 		return nil, fmt.Errorf("read the stored variables: %w", err)
 	}
 	stored := map[string]compose.Stored{}

@@ -88,9 +88,9 @@ func WaitForRecord(
 	return outcome, p.checkRoutes(ctx)
 }
 
-// WaitOnLeader is WaitWithin with the leader's in-process clients.
-func WaitOnLeader(ctx context.Context, docker *client.Client, skep *skepclient.Client, ids []string, timeout time.Duration) error {
-	return followWithin(ctx, timeout, &feed{docker: docker, skep: skep}, watchesOf(ids, verdict.Success), func([]string) {})
+// WaitOnLeader is WaitWithin with the leader's in-process client.
+func WaitOnLeader(ctx context.Context, skep *skepclient.Client, ids []string, timeout time.Duration) error {
+	return followWithin(ctx, timeout, &feed{skep: skep}, watchesOf(ids, verdict.Success), func([]string) {})
 }
 
 // checkRoutes returns Routes.Refusal for services of which only the names are known.

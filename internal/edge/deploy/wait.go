@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -128,9 +127,6 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 				return err
 			}
 			lines = append(lines, lineOf(w.Watch))
-		}
-		if slices.ContainsFunc(watches, func(w *watch) bool { return w.Legacy }) {
-			lines = append(lines, legacyNote)
 		}
 		show(lines)
 		if v := verdict.Combine(judged(watches)); !v.IsOpen() {

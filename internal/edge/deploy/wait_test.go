@@ -1,12 +1,10 @@
 package deploy
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,14 +21,14 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/verdict"
-	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
-	"github.com/skep-dev/skep/internal/sim/slow"
+	"github.com/skep-dev/skep/internal/sim/fakeswarm"
 )
 
-// observeLegacy shows a watch what Docker's API returns, as an older leader does.
-func observeLegacy(w *watch, s swarm.Service, current, former []swarm.Task, now time.Time) error {
-	w.Legacy = true
-	return w.observe(convert.RolloutProgress(s, current, former), now)
+// observeTasks shows a watch the tasks of a service whose rollout has ended.
+func observeTasks(w *watch, s swarm.Service, tasks []swarm.Task, now time.Time) error {
+	p := fakeswarm.RolloutProgress(s, tasks)
+	p.Rollout.Phase = rollout.Succeeded
+	return w.observe(p, now)
 }
 
 // TestDependencies: a service that ran once must not hold up later deployments, and one that cannot run
@@ -78,9 +76,9 @@ func TestDependencies(t *testing.T) {
 		if c.ended {
 			w.Goal = verdict.Completed
 		}
-		err := observeLegacy(w, s, c.tasks, nil, now)
+		err := observeTasks(w, s, c.tasks, now)
 		if err == nil && c.later > 0 {
-			err = observeLegacy(w, s, c.tasks, nil, now.Add(c.later))
+			err = observeTasks(w, s, c.tasks, now.Add(c.later))
 		}
 		if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %v, want an error with %q", name, err, c.fails)
@@ -253,43 +251,6 @@ func TestWaitBeginsInOutage(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// TestWaitWithOlderLeader checks that a wait falls back to Docker's update status, says so, and notices a rollback.
-func TestWaitWithOlderLeader(t *testing.T) {
-	slow.Skip(t)
-	for last, want := range map[swarm.UpdateState]string{swarm.UpdateStateCompleted: "", swarm.UpdateStateRollbackCompleted: "was rolled back"} {
-		synctest.Test(t, func(t *testing.T) {
-			start := time.Now()
-			transport := roundTripper(func(r *http.Request) (*http.Response, error) {
-				response, state := httptest.NewRecorder(), last
-				response.Header().Set("Content-Type", "application/json")
-				if time.Since(start) < time.Minute {
-					state = swarm.UpdateStateUpdating
-				}
-				if path.Base(r.URL.Path) == "rollout" {
-					response.WriteHeader(http.StatusNotImplemented)
-				}
-				err := json.NewEncoder(response).Encode(map[string]any{
-					"web": swarm.Service{ID: "web", UpdateStatus: &swarm.UpdateStatus{State: state}, Spec: swarm.ServiceSpec{
-						Annotations: swarm.Annotations{Name: "web"}, Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}},
-					}},
-					"tasks": []swarm.Task{{ID: "t", Slot: 1, NodeID: "n", DesiredState: "running", Status: swarm.TaskStatus{State: "running"}}},
-				}[path.Base(r.URL.Path)])
-				return response.Result(), err
-			})
-			d, err := client.New(client.WithAPIVersion("1.44"), client.WithHTTPClient(&http.Client{Transport: transport}))
-			if err != nil {
-				t.Fatal(err)
-			}
-			var shown []string
-			err = follow(t.Context(), &feed{docker: d, skep: skepclient.NewWithTransport("test", transport), canStream: true},
-				watchesOf([]string{"web"}, verdict.Success), func(lines []string) { shown = lines })
-			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || time.Since(start) < time.Minute || shown[1] != legacyNote {
-				t.Errorf("%s: the wait ended after %v with %v and showed %q", last, time.Since(start), err, shown)
-			}
-		})
-	}
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)

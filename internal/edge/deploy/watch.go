@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/moby/moby/client"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/verdict"
@@ -20,8 +18,6 @@ type watch struct {
 	request *skepv1.GetRolloutRequest
 	// deadline is that of the wait; zero for none.
 	deadline time.Time
-	// sawUpdate is set once a leader that stores no rollouts has reported an update.
-	sawUpdate bool
 }
 
 func newWatch(serviceID string, g verdict.Goal) *watch {
@@ -31,15 +27,12 @@ func newWatch(serviceID string, g verdict.Goal) *watch {
 }
 
 // poll reads the rollout once. An error means that the service cannot reach the goal.
-func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Client) error {
-	return w.evaluate(ctx, w.read(ctx, d, skep))
+func (w *watch) poll(ctx context.Context, skep *skepclient.Client) error {
+	return w.evaluate(ctx, w.read(ctx, skep))
 }
 
-func (w *watch) read(ctx context.Context, d *client.Client, skep *skepclient.Client) (r reading) {
+func (w *watch) read(ctx context.Context, skep *skepclient.Client) (r reading) {
 	r.progress, r.err = skep.Rollout(ctx, w.request)
-	if w.Legacy = NotSupported(r.err); w.Legacy {
-		r.progress, r.err = w.readLegacy(ctx, d)
-	}
 	return r
 }
 

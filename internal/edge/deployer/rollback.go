@@ -104,9 +104,9 @@ func (d Deployer) awaitRecovery(ctx context.Context, run *skepv1.Deployment, ser
 	}
 	errs := make([]error, len(services))
 	parallel.ForEach(len(services), services, func(i int, service *api.Service) {
-		docker, skep, err := d.clients(run)
+		_, skep, err := d.clients(run)
 		if errs[i] = err; err == nil {
-			errs[i] = deploy.WaitOnLeader(ctx, docker, skep, []string{service.GetId()}, run.GetOptions().GetTimeout().AsDuration())
+			errs[i] = deploy.WaitOnLeader(ctx, skep, []string{service.GetId()}, run.GetOptions().GetTimeout().AsDuration())
 		}
 	})
 	return func(yield func(string, error) bool) {

@@ -57,10 +57,7 @@ func (j *job) begin(ctx context.Context, f fetched) error {
 		}
 	}
 	submitted := make(chan []warning.Warning, 1) // the child sends at most once
-	// An older leader would let the next commit interrupt a migration.
-	if gitsource.HasSafeguards(j.order) {
-		request.submitted = func(list []warning.Warning) { submitted <- list }
-	}
+	request.submitted = func(list []warning.Warning) { submitted <- list }
 	child, cancel := context.WithCancel(ctx)
 	j.active, a.cancel = a, cancel
 	go func() {

@@ -192,9 +192,6 @@ func (j *job) report(ctx context.Context) error {
 	}
 	j.stored = proto.CloneOf(j.status)
 	status := j.stored
-	if !gitsource.HasSafeguards(j.order) {
-		status = gitsource.Downgrade(status)
-	}
 	return j.retry(ctx, func(ctx context.Context) error { return j.store(ctx, status) })
 }
 

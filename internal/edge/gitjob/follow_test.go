@@ -27,7 +27,6 @@ type world struct {
 
 	mu     sync.Mutex
 	record *skepv1.GitRecord
-	level  feature.Level
 	// head is the branch's commit, or "" while the server is down.
 	head, migration string
 	// result is that of the next deployments, and rollout the time for which they wait for the leader.
@@ -49,7 +48,7 @@ var (
 func inWorld(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
-			t: t, changed: make(chan struct{}, 1), level: feature.LevelNewest, head: "a", result: succeeds,
+			t: t, changed: make(chan struct{}, 1), head: "a", result: succeeds,
 			record: &skepv1.GitRecord{Source: &skepv1.GitSource{Every: durationpb.New(time.Minute)}, Hold: true},
 		}
 		w.after(time.Second, w.startJob)
@@ -69,7 +68,7 @@ func (w *world) order() *skepv1.GitOrder {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := proto.CloneOf(w.record)
-	return &skepv1.GitOrder{Record: r, Level: uint32(w.level), RunningJob: w.migration, Version: gitsource.OrderVersion(r)}
+	return &skepv1.GitOrder{Record: r, Level: uint32(feature.LevelNewest), RunningJob: w.migration, Version: gitsource.OrderVersion(r)}
 }
 
 func (w *world) awaitOrder(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error) {
@@ -88,9 +87,6 @@ func (w *world) awaitOrder(ctx context.Context, version string, timeout time.Dur
 func (w *world) store(_ context.Context, status *skepv1.GitStatus) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if level, field := feature.SettingLevel(status); level > w.level {
-		w.t.Errorf("the leader does not know %s", field)
-	}
 	w.record.Status, w.reports = proto.CloneOf(status), append(w.reports, proto.CloneOf(status))
 	gitsource.ExpireAcceptance(w.record)
 	gitsource.ExpireApply(w.record)
@@ -308,17 +304,5 @@ func TestPlanDeploysNothing(t *testing.T) {
 			w.t.Errorf("got %v", s)
 		}
 		w.after(time.Second, func() { w.record.Paused = false }).want("b DEPLOYED", 1)
-	})
-}
-
-// TestOlderLeader: it refuses a report with a field or a state that it does not know.
-func TestOlderLeader(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.after(time.Minute, func() { w.level, w.record.Hold, w.head, w.result = feature.LevelStandby, false, "b", noImage })
-		w.want("b RETRYING", 1)
-		s := w.after(time.Minute, func() { w.result = hidesData }).want("b DEPLOYED", 1)
-		if s.GetOutput() != "warning: db loses its volume" {
-			w.t.Errorf("got %v", s)
-		}
 	})
 }

@@ -29,11 +29,8 @@ type summaryClient interface {
 
 func newID() string { return strings.ToLower(rand.Text()) }
 
-// openSummary returns the ID of a new summary for a commit, or "" if the swarm keeps none.
+// openSummary returns the ID of a new summary for a commit.
 func (j *job) openSummary(ctx context.Context, commit *skepv1.GitCommit) string {
-	if !gitsource.HasSafeguards(j.order) {
-		return ""
-	}
 	req := &skepv1.ReportDeploymentRequest{
 		Stack: j.order.GetRecord().GetSource().GetStack(), Id: newID(), Attempt: newID(), Message: gitsource.Message(commit), Commit: commit,
 	}

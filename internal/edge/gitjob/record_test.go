@@ -10,14 +10,13 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 )
 
 // ReportDeployment keeps only what the job reports: the deployments of a world report nothing.
 func (w *world) ReportDeployment(_ context.Context, req *skepv1.ReportDeploymentRequest) (*skepv1.ReportDeploymentResponse, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := deployments.CheckReport(req); err != nil || w.level < feature.LevelSafeguards {
+	if err := deployments.CheckReport(req); err != nil {
 		w.t.Errorf("the leader refuses %v: %v", req, err)
 	}
 	at := slices.IndexFunc(w.summaries, func(d *skepv1.DeploymentSummary) bool { return d.GetId() == req.GetId() })

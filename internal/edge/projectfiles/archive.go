@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // This file packs the seeds of volumes and the files of scratch paths, as docs/format/seeds.md specifies.
@@ -129,17 +128,10 @@ func (p *Plan) newSeed(s *source) (seed, error) {
 	if err != nil {
 		return seed{}, err
 	}
-	suffix := ""
-	switch v1, err := p.packV1(s); {
-	case err == nil && bytes.Equal(v1, archive):
-	case p.state.OldManager == "":
-		suffix = volumespec.SeedV2
-	case err != nil:
-		return seed{}, err
-	default:
-		archive = v1
-		p.warn(warning.FilesSkipped, "the volume for %s does not get the links, modes and owners of its files: that needs Skep 1.1 on manager %s",
-			Shown(s.path), p.state.OldManager)
+	suffix := volumespec.SeedV2
+	v1, err := p.packV1(s)
+	if err == nil && bytes.Equal(v1, archive) {
+		suffix = ""
 	}
 	result := seed{parts: p.split(s.path, "seed", archive), files: files}
 	for i := range result.parts {

@@ -36,8 +36,6 @@ type State struct {
 	KeepOnNode bool
 	// FormerBinds are the sources that a removed stack has bound. Its data directories stay bind mounts.
 	FormerBinds []string
-	// OldManager is the name of a manager that is older than Skep 1.1, or "".
-	OldManager string
 
 	Checkout Checkout
 	// LeftOut are the keys of the services that the deployment does not change.

@@ -2,6 +2,7 @@ package fakeswarm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
 // serveDefaults answers as a swarm with two services, whose defaults are those of the last request.
@@ -50,8 +50,14 @@ const loadResponse = `{"nodes":[{"id":"n1","name":"n1","used":{"cpus":1.25,"memo
 // serveSkep serves the Skep API, mostly with fixed responses.
 func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	switch {
-	case path == "/skep/v1/plan" && f.Plan != "":
-		_, _ = w.Write([]byte(f.Plan))
+	case path == "/skep/v1/plan":
+		_, _ = w.Write([]byte(cmp.Or(f.Plan, `{}`)))
+	case r.Method == http.MethodGet && isEmptyList(path):
+		_, _ = w.Write([]byte(`{}`))
+	case path == "/skep/v1/host-paths/find":
+		_, _ = w.Write([]byte(`{"unanswered":["n1"]}`))
+	case path == "/skep/v1/logs":
+		f.serveLogs(w, r.URL.Query().Get("of"))
 	case path == "/skep/v1/services/report/runs/cancel":
 		_, _ = w.Write([]byte(`{"service_id":"report","service_name":"report","number":"7"}`))
 	case path == "/skep/v1/services/report/runs":
@@ -65,8 +71,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 		_, _ = w.Write([]byte(f.Summaries))
 	case path == "/skep/v1/overview" && f.Overview != "":
 		_, _ = w.Write([]byte(f.Overview))
-	case path == "/skep/v1/volumes/protection" && f.ProtectsVolumes:
-		_, _ = w.Write([]byte(`{"on":true}`))
+	case path == "/skep/v1/volumes/protection":
+		_, _ = fmt.Fprintf(w, `{"on":%t}`, f.ProtectsVolumes)
 	case path == "/skep/v1/events":
 		f.serveEvents(w, r)
 	case path == "/skep/v1/load" && r.URL.Query().Get("service") == "nothing":
@@ -163,6 +169,32 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	}
 }
 
+// isEmptyList reports whether a path is that of records which deployments read, and of which the fake has none.
+func isEmptyList(path string) bool {
+	kind, rest, _ := strings.Cut(strings.TrimPrefix(path, "/skep/v1/"), "/")
+	switch kind {
+	case "imported-projects", "project-volumes":
+		return true
+	case "git", "teams", "variables", "volumes":
+		return rest == ""
+	}
+	return false
+}
+
+// serveLogs answers with two lines of the first task of a service, or of a task.
+func (f *Swarm) serveLogs(w http.ResponseWriter, of string) {
+	i := slices.IndexFunc(f.Tasks, func(t swarm.Task) bool { return t.ID == of || t.ServiceID == "id-"+of })
+	if i < 0 {
+		reject(w, 404, "there is no service, stack, node or task %s", of)
+		return
+	}
+	t := f.Tasks[i]
+	const line = `{"task":"%s.%d","node":%q,"stream":%q,"line":%q}` + "\n"
+	service := f.Services[t.ServiceID].Spec.Name
+	_, _ = fmt.Fprintf(w, line, service, t.Slot, t.NodeID, "stdout", "hello")
+	_, _ = fmt.Fprintf(w, line, service, t.Slot, t.NodeID, "stderr", "oops")
+}
+
 // serveRollout answers with what the update status and the tasks of a service show. Without a status, it has succeeded
 // if all tasks run and none has failed.
 func (f *Swarm) serveRollout(w http.ResponseWriter, name string) {
@@ -171,7 +203,7 @@ func (f *Swarm) serveRollout(w http.ResponseWriter, name string) {
 		reject(w, 404, "service %s not found", name)
 		return
 	}
-	p := convert.RolloutProgress(*s, slices.DeleteFunc(slices.Clone(f.Tasks), func(t swarm.Task) bool { return t.ServiceID != s.ID }), nil)
+	p := RolloutProgress(*s, slices.DeleteFunc(slices.Clone(f.Tasks), func(t swarm.Task) bool { return t.ServiceID != s.ID }))
 	if r := p.GetRollout(); r.GetPhase() == rollout.Pending && len(p.GetFailures()) == 0 &&
 		p.GetRunning()+p.GetCompleted() == p.GetWanted() {
 		r.Phase = rollout.Succeeded

@@ -18,7 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -43,8 +42,10 @@ type Swarm struct {
 	// Rollout, if set, edits the progress of a service before it is returned.
 	Rollout func(*skepv1.RolloutProgress)
 
-	// The responses of four endpoints. An endpoint without one does not exist.
-	Overview, Summaries, Plan, Distribution string
+	// The responses of three endpoints. An endpoint without one does not exist.
+	Overview, Summaries, Distribution string
+	// Plan is the response to a request for a plan. The default has no steps.
+	Plan string
 	// ProtectsVolumes is the swarm's default for the protection of volumes.
 	ProtectsVolumes bool
 	// RegistryStatus is the HTTP status with which the registry rejects a request for an image's digest.
@@ -156,14 +157,9 @@ func (f *Swarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case kind == "distribution" && f.RegistryStatus != 0:
 		reject(w, f.RegistryStatus, "the registry refuses")
 	case kind == "tasks" && rest != "":
-		id, verb, _ := strings.Cut(rest, "/")
-		i := slices.IndexFunc(f.Tasks, func(t swarm.Task) bool { return t.ID == id })
+		i := slices.IndexFunc(f.Tasks, func(t swarm.Task) bool { return t.ID == rest })
 		if i < 0 {
-			reject(w, 404, "task %s not found", id)
-			return
-		}
-		if verb == "logs" {
-			f.serveLogs(w, r, f.Tasks[i])
+			reject(w, 404, "task %s not found", rest)
 			return
 		}
 		respond(w, 200, f.Tasks[i])
@@ -253,25 +249,11 @@ func (f *Swarm) serveServices(w http.ResponseWriter, r *http.Request, rest strin
 		s.Version.Index = f.index
 		f.retask(s)
 		respond(w, 200, map[string]any{})
-	case verb == "logs":
-		f.serveLogs(w, r, f.Tasks[slices.IndexFunc(f.Tasks, func(t swarm.Task) bool { return t.ServiceID == s.ID })])
 	case r.Method == http.MethodDelete:
 		delete(f.Services, s.ID)
 		f.Tasks = slices.DeleteFunc(f.Tasks, func(t swarm.Task) bool { return t.ServiceID == s.ID })
 	default:
 		respond(w, 200, s)
-	}
-}
-
-func (f *Swarm) serveLogs(w http.ResponseWriter, r *http.Request, t swarm.Task) {
-	w.Header().Set("Content-Type", "application/vnd.docker.multiplexed-stream")
-	for i, text := range []string{"hello\n", "oops\n"} {
-		if r.URL.Query().Get("details") != "" {
-			text = fmt.Sprintf("com.docker.swarm.node.id=n1,com.docker.swarm.service.id=%s,com.docker.swarm.task.id=%s %s", t.ServiceID, t.ID, text)
-		}
-		stream := []stdcopy.StdType{stdcopy.Stdout, stdcopy.Stderr}[i]
-		frame := append([]byte{byte(stream), 0, 0, 0, 0, 0, 0, byte(len(text))}, text...)
-		_, _ = w.Write(frame)
 	}
 }
 

@@ -31,12 +31,7 @@ func issue(
 	if want.GetHost() == "" {
 		want.Connected = connectedHost(ctx, a.Hosts(), d.DaemonHost())
 	}
-	answer, err := cmdutil.Send(ctx, d, req)
-	if rejectsField(err, "connected") {
-		want.Connected = ""
-		return cmdutil.Send(ctx, d, req)
-	}
-	return answer, err
+	return cmdutil.Send(ctx, d, req)
 }
 
 // connectedHost returns the name or address of the daemon in use, or "" if that would not lead there from other machines.

@@ -23,8 +23,8 @@ import (
 const codeTimeout = 20 * time.Second
 
 // exchangePublicCode offers the code of a public client to the swarm, which then can read UserInfo even if ID tokens have
-// no at_hash. Older managers take no code, and a leader may not reach the token endpoint. After a failure, it therefore
-// sends the tokens that redeem returns.
+// no at_hash. A leader may not reach the token endpoint. After a failure, it therefore sends the
+// tokens that redeem returns.
 func exchangePublicCode(
 	ctx context.Context, a *cmdutil.App, file *loginfile.File, req *skepv1.SignInRequest,
 	redeem func(context.Context) (*skepv1.SignInRequest, error), timeout time.Duration,
@@ -39,9 +39,6 @@ func exchangePublicCode(
 	if err == nil {
 		tokens.User, tokens.Csr = req.GetUser(), req.GetCsr()
 		return exchangeToken(ctx, a, file, tokens, timeout)
-	}
-	if rejectsField(failure, "code") {
-		return nil, fmt.Errorf("provider %s: %w", file.Provider.GetName(), err)
 	}
 	isTemporary, failure := explainSignIn(file, failure)
 	if isTemporary {
@@ -65,10 +62,6 @@ func exchangeToken(
 		if err == nil {
 			return answer, nil
 		}
-		if req.GetAccessToken() != "" && rejectsField(err, "access_token") {
-			req.AccessToken = ""
-			continue
-		}
 		if ctx.Err() != nil && last != nil {
 			return nil, last // which says more than the timeout
 		}
@@ -83,12 +76,6 @@ func exchangeToken(
 			return nil, last
 		}
 	}
-}
-
-// rejectsField reports whether an older daemon has rejected a request, without any effect, because it lacks a field.
-func rejectsField(err error, name string) bool {
-	refusal, ok := errors.AsType[*skepclient.Error](err)
-	return ok && refusal.StatusCode == http.StatusBadRequest && strings.Contains(err.Error(), `unknown field "`+name+`"`)
 }
 
 // anonymousClient returns a client without a certificate, which connects only to the managers of a login file.

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/loginfile"
@@ -34,37 +32,16 @@ func TestSignInAtAnotherManager(t *testing.T) {
 	}
 }
 
-func TestSignInAtOlderManager(t *testing.T) {
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		if err := protojson.Unmarshal(bytes.Replace(body, []byte(`"token"`), []byte(`"name"`), 1), new(skepv1.RemoveUserRequest)); err != nil {
-			w.WriteHeader(http.StatusBadRequest)
-			fmt.Fprintf(w, `{"message": %q}`, err)
-			return
-		}
-		io.WriteString(w, `{"user": "ann"}`)
-	}))
-	defer server.Close()
-	file := &loginfile.File{Manager: server.Listener.Addr().String(), Authority: server.Certificate()}
-	answer, err := exchangeToken(t.Context(), new(cmdutil.App), file, &skepv1.SignInRequest{Token: "t", AccessToken: "a"}, time.Minute)
-	if answer.GetUser() != "ann" {
-		t.Errorf("%v, %v", answer, err)
-	}
-}
-
 func TestCodeOfPublicClient(t *testing.T) {
-	const unknown = `unknown field "code"`
 	for _, c := range []struct {
 		status        int
 		message, want string
 		redeemErr     error
 	}{
 		{http.StatusOK, "", "by code", nil},
-		{http.StatusBadRequest, unknown, "by token", nil},
 		{http.StatusServiceUnavailable, "cannot redeem", "by token", nil},
-		{http.StatusForbidden, "an older leader sees no token", "by token", nil},
+		{http.StatusForbidden, "the code is refused", "by token", nil},
 		{http.StatusForbidden, "lacks the claim", "lacks the claim", errors.New("used")},
-		{http.StatusBadRequest, unknown, "needs a secret", errors.New("needs a secret")},
 	} {
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch body, _ := io.ReadAll(r.Body); {

@@ -194,7 +194,7 @@ func printAddedProvider(ctx context.Context, a *cmdutil.App, p *skepv1.IdentityP
 
 // signInOrigin returns the origin of the web UI's sign-in page, or "" if there is none.
 func signInOrigin(ctx context.Context, a *cmdutil.App) string {
-	served, _ := cmdutil.Call(ctx, a, (*skepclient.Client).ServedUI) // older managers lack the endpoint, and serve no name
+	served, _ := cmdutil.Call(ctx, a, (*skepclient.Client).ServedUI) // the origin is only advice
 	if served.GetUi().GetHooksOnly() {
 		return ""
 	}

@@ -39,7 +39,7 @@ func (f *ruleFlags) rule(c *cobra.Command) *skepv1.SignInRule {
 }
 
 func addSSOUser(c *cobra.Command, a *cmdutil.App, file *userFile, req *skepv1.AddUserRequest, dry bool) error {
-	// This also serves a dry run, and explains an older daemon better than its rejection of an unknown field.
+	// A dry run sends no request that would check the rule.
 	answer, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListProviders, false))
 	if err != nil {
 		return err

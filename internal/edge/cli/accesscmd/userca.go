@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -34,12 +33,6 @@ SSH: with a user's file it is refused, because it would lock you out.`,
   skep user renew alice`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if rotate {
-				me, _ := cmdutil.Call(c.Context(), a, (*skepclient.Client).WhoAmI) // a leader since 1.2.0 checks it too
-				if err := users.CheckRotation(me.GetUser()); err != nil {
-					return err
-				}
-			}
 			req := &skepv1.RotateAuthorityRequest{DryRun: !rotate}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).RotateUserCA, req),
 				func(answer *skepv1.RotateAuthorityResponse) error {

@@ -35,13 +35,12 @@ type host struct {
 	containers map[string]*container.InspectResponse
 	others     map[string]json.RawMessage
 	skep       *fakeswarm.Swarm
-	level      feature.Level
 	record     *skepv1.ImportedProject
 }
 
 func newHost(t *testing.T, recording string) *host {
 	t.Helper()
-	h := &host{t: t, dir: t.TempDir(), containers: map[string]*container.InspectResponse{}, skep: fakeswarm.New(), level: feature.LevelNewest}
+	h := &host{t: t, dir: t.TempDir(), containers: map[string]*container.InspectResponse{}, skep: fakeswarm.New()}
 	h.skep.Plan = "{}"
 	data, err := os.ReadFile(recording)
 	h.must(err)
@@ -110,7 +109,7 @@ func (h *host) serveSkep(w http.ResponseWriter, r *http.Request) {
 	case path == "/skep/v1/volumes" || path == "/volumes":
 		_, _ = io.WriteString(w, "{}")
 	case path == "/nodes":
-		_, _ = fmt.Fprintf(w, `[{"ID": "n1", "Description": {"Hostname": "n1", "Engine": {"Labels": {%q: "%d"}}}}]`, feature.LevelLabel, h.level)
+		_, _ = fmt.Fprintf(w, `[{"ID": "n1", "Description": {"Hostname": "n1", "Engine": {"Labels": {%q: "%d"}}}}]`, feature.LevelLabel, feature.LevelNewest)
 	default:
 		h.skep.ServeHTTP(w, r)
 	}

@@ -12,10 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imported"
 	"github.com/skep-dev/skep/internal/core/printable"
-	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -140,10 +138,7 @@ func (a *Adoption) DeployCommands() (list []DeployCommand) {
 }
 
 // planRecords says what the stacks will remember.
-func (a *Adoption) planRecords(ctx context.Context) (err error) {
-	if a.oldManager, err = deploy.ManagerBelow(ctx, a.node.API, feature.LevelRecovery); err != nil {
-		return err
-	}
+func (a *Adoption) planRecords(context.Context) error {
 	for _, p := range a.projects {
 		if p.stack == nil || a.deployed[p.name] {
 			continue
@@ -153,12 +148,7 @@ func (a *Adoption) planRecords(ctx context.Context) (err error) {
 		for _, profile := range record.GetProfiles() {
 			inputs = append(inputs, "profile "+profile)
 		}
-		if a.oldManager == "" {
-			a.add(keep, "files", p.name, "the stack remembers %s", strings.Join(inputs, ", "))
-		} else {
-			a.add(takeover.Yours, "files", p.name, "give every deployment %s: the stack cannot remember them, because manager %s is older "+
-				"than Skep %s", strings.Join(inputs, ", "), a.oldManager, feature.SinceVersion(feature.LevelRecovery))
-		}
+		a.add(keep, "files", p.name, "the stack remembers %s", strings.Join(inputs, ", "))
 	}
 	return nil
 }
@@ -166,7 +156,7 @@ func (a *Adoption) planRecords(ctx context.Context) (err error) {
 // storeRecords stores the files of the projects, and which services run. Docker cannot tell that once they have stopped.
 func (a *Adoption) storeRecords(ctx context.Context) error {
 	for _, p := range a.projects {
-		if a.oldManager != "" || a.deployed[p.name] {
+		if a.deployed[p.name] {
 			continue
 		}
 		record := p.describe()

@@ -123,8 +123,6 @@ type Adoption struct {
 	images   map[string]*imageCopy // by their names on Skep
 	volumes  []*volumeCopy
 	networks []newNetwork
-	// oldManager is the name of a manager that cannot store the record of a project, or "".
-	oldManager string
 	// deployments are set by Prepare, in the order of the projects.
 	deployments []*deploy.Deployment
 }

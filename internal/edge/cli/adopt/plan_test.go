@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 )
 
@@ -180,7 +179,6 @@ func TestPlan(t *testing.T) {
 			},
 			want: []string{"waits service app: container proxy-proxy-1 names its container"},
 		},
-		"an old manager": {change: func(h *host) { h.level = feature.LevelSafeguards }, want: []string{"yours files shop", "manager n1 is older"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachRecording(t, func(t *testing.T, h *host) {

@@ -161,7 +161,7 @@ someone intercepts the connection. Only admins can do so.`,
 	return c
 }
 
-// trust accepts the host key that a stack's server has offered, once the user agrees, and calls awaitContact.
+// trust accepts the host key that a stack's server has offered, once the user agrees, and calls awaitPlan.
 func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) (*skepv1.GitInfo, error) {
 	source, offered := info.GetSource(), info.GetStatus().GetOfferedHostKey()
 	key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(offered))
@@ -182,5 +182,5 @@ func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) 
 	if info, err = cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, &skepv1.PutGitRequest{Source: source})); err != nil {
 		return nil, err
 	}
-	return awaitContact(ctx, a, info)
+	return awaitPlan(ctx, a, info)
 }

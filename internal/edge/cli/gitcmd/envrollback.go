@@ -1,13 +1,10 @@
 package gitcmd
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -28,10 +25,6 @@ in this way: it stays the operator's.`,
 			list, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListVariablesForDeployment, stack))
 			if err != nil {
 				return err
-			}
-			if len(list.GetStacks()) > 0 && feature.Level(list.GetLevel()) < feature.LevelRecovery { // an old manager cannot read the request
-				return fmt.Errorf("the swarm keeps previous values only once all managers run Skep %s: store the value again with "+
-					"`skep env set %s %s=VALUE`", feature.SinceVersion(feature.LevelRecovery), stack, names[0])
 			}
 			req := &skepv1.SetVariablesRequest{Stack: stack, Restore: names}
 			if err := changeVariables(c.Context(), a, req, "restored the previous value of"); err != nil {

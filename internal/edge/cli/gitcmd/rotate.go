@@ -52,14 +52,14 @@ Then revoke the old token or key at the git host.`,
 	return c
 }
 
-// tryToken waits until the job of a stack has used a new token, unless it is too old for plans or does not run.
+// tryToken waits until the job of a stack has used a new token, unless it does not run.
 func tryToken(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
 	stack := info.GetSource().GetStack()
 	a.Infof("replaced the token of stack %s", stack)
 	if source := info.GetSource(); source.GetUrl() != gitsource.URLWithoutUser(source) {
 		a.Infof("note: its URL also has a user name. If that is an old token, repeat your `skep git add` command without it")
 	}
-	if info.GetJobError() != "" || info.GetPlanRequest() <= info.GetStatus().GetPlan().GetRequest() {
+	if info.GetJobError() != "" {
 		a.Infof("it has not been tested: `skep git ls %s` shows the result of the next check", stack)
 		return a.PrintResponse(info, nil)
 	}

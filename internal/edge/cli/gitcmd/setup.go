@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -23,18 +22,18 @@ func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, was *sk
 		followed += ", in place of " + url
 	}
 	wasPaused := was.GetPaused()
-	req.Pause = a.Interactive() && !yes && canPlan(ctx, a)
+	req.Pause = a.Interactive() && !yes
 	info, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, req))
 	if err != nil {
 		return err
 	}
 	a.Infof("stack %s follows %s", stack, followed)
-	reviews := req.GetPause() && info.GetPlanRequest() > 0
+	reviews := req.GetPause()
 	if wasPaused && !reviews {
 		a.Infof("it is paused: `skep git resume %s` continues", stack)
 		return a.PrintResponse(info, nil)
 	}
-	info, err = awaitContact(ctx, a, info)
+	info, err = awaitPlan(ctx, a, info)
 	if err == nil && info.GetStatus().GetOfferedHostKey() != "" && len(info.GetSource().GetHostKeys()) == 0 {
 		info, err = trust(ctx, a, info, yes)
 	}
@@ -49,23 +48,6 @@ func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, was *sk
 		return err
 	}
 	return concludeSetup(ctx, a, info)
-}
-
-// canPlan reports whether the managers know plans of commits. Older ones refuse a request with PutGitRequest.Pause.
-func canPlan(ctx context.Context, a *cmdutil.App) bool {
-	overview, _ := cmdutil.Call(ctx, a, (*skepclient.Client).Overview) // the next request reports an error
-	level := overview.GetLevel()
-	isAboutToRise := len(level.GetWaitsFor()) == 0 && feature.Level(level.GetNewest()) >= feature.LevelSafeguards
-	return isAboutToRise || feature.Level(level.GetLevel()) >= feature.LevelSafeguards
-}
-
-// awaitContact waits until the job has tried to read the branch with new settings: for a plan, unless it is too old.
-func awaitContact(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.GitInfo, error) {
-	if info.GetPlanRequest() == 0 {
-		info, _, err := await(ctx, a, info) // such a job has no log
-		return info, err
-	}
-	return awaitPlan(ctx, a, info)
 }
 
 // review shows the plan of a paused stack on a terminal, and resumes it unless the plan fails or the user declines.

@@ -196,7 +196,7 @@ certificates are kept for the next skep https enable, but certificates are not r
 		RunE: func(c *cobra.Command, _ []string) error {
 			var ui *skepv1.ServeUIResponse
 			if req.GetForce() {
-				ui, _ = cmdutil.Call(c.Context(), a, (*skepclient.Client).ServedUI) // older managers fail
+				ui, _ = cmdutil.Call(c.Context(), a, (*skepclient.Client).ServedUI) // the next request reports an error
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).DisableHTTPS, req), func(r *skepv1.DisableHTTPSResponse) error {
 				a.Infof("HTTPS is disabled.")

@@ -35,7 +35,7 @@ func ofPlugins() client.Filters { return client.Filters{}.Add("runtime", string(
 // nameOf returns the name of a service's plugin on the nodes.
 func nameOf(s swarm.Service) string {
 	p := s.Spec.TaskTemplate.PluginSpec
-	if p == nil { // an older manager
+	if p == nil {
 		return s.Spec.Name
 	}
 	name, _ := imagespec.PluginName(cmp.Or(p.Name, p.Remote)) // it is invalid only if it is redacted

@@ -212,7 +212,7 @@ value none.`,
 			var errs []error
 			for _, stack := range given {
 				var err error
-				if team == "" && !dry { // older managers know only this request
+				if team == "" && !dry {
 					_, err = cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RemoveLimit, stack))
 				} else {
 					req := &skepv1.SetLimitRequest{Team: team, Stack: stack, Remove: true, DryRun: dry}

@@ -18,7 +18,7 @@ import (
 func gitConnection(ctx context.Context, skep *skepclient.Client, stack string) (*skepv1.GitInfo, error) {
 	list, err := skep.ListGit(ctx, stack)
 	switch {
-	case deploy.NotSupported(err), deploy.HasStatus(err, http.StatusNotFound):
+	case deploy.HasStatus(err, http.StatusNotFound):
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("check whether stack %s follows a git branch: %w", stack, err)

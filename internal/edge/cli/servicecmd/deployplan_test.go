@@ -24,10 +24,6 @@ const somePlan = `{"id":"4f1c2a77b0c93d5e","steps":[
 func TestPlan(t *testing.T) {
 	f, host := fakeswarm.Start(t)
 	file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: a:2}}\n")
-	if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", "--plan", file); err == nil ||
-		!strings.Contains(err.Error(), "does not support /skep/v1/plan") {
-		t.Errorf("an older manager was asked for a plan: %v", err)
-	}
 	f.Plan = strings.Replace(somePlan, "%s", "", 1)
 	got := clitest.Must(t, host, "deploy", "--resolve-image=never", "--plan", file)
 	want := `update  service s_a: 2 tasks restart, 1 task starts
@@ -80,28 +76,6 @@ to deploy exactly this, add to the command, in place of --plan: --as-planned 4f1
 			if strings.Contains(c, "create") || strings.Contains(c, "update") {
 				t.Errorf("%v changed something though the swarm refuses a part: %s", args, c)
 			}
-		}
-	}
-}
-
-// TestBoundPortNeedsNewManagers: an older manager would store the label, and publish the port at every address.
-func TestBoundPortNeedsNewManagers(t *testing.T) {
-	f, host := fakeswarm.Start(t)
-	file := clitest.WriteCompose(t, "name: s\nservices: {db: {image: x, ports: ['127.0.0.1:5432:5432']}}\n")
-	if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file); err == nil ||
-		!strings.Contains(err.Error(), "cannot bind a port to an address") || len(f.Services) != 0 {
-		t.Errorf("got %v, and %d services", err, len(f.Services))
-	}
-}
-
-// TestWorkloadLabelsNeedNewManagers: an older manager would store the labels and ignore them.
-func TestWorkloadLabelsNeedNewManagers(t *testing.T) {
-	f, host := fakeswarm.Start(t)
-	for _, label := range []string{"skep.schedule", "skep.canary", "skep.schedule.zone"} {
-		file := clitest.WriteCompose(t, "name: s\nservices: {db: {image: x, deploy: {labels: {"+label+": '1'}}}}\n")
-		if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file); err == nil ||
-			!strings.Contains(err.Error(), "would ignore the label "+label+": upgrade it to Skep 0.10.0") || len(f.Services) != 0 {
-			t.Errorf("got %v, and %d services", err, len(f.Services))
 		}
 	}
 }

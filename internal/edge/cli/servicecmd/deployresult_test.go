@@ -30,7 +30,7 @@ func TestDeploymentAlwaysPrintsAResult(t *testing.T) {
 		"hidden data":           {file: valid, plan: becomesCopy, fails: true, want: `"reason": "needs-consent"`},
 		"hidden data, accepted": {file: valid, flags: "--accept", plan: becomesCopy, want: `"code": "volume-becomes-copy"`},
 		"hidden data, planned":  {file: valid, flags: "--plan", plan: becomesCopy, want: `"code": "volume-becomes-copy"`},
-		"an older leader":       {file: valid, plan: `{"steps": [{"warnings": ["x"]}]}`, want: `"code": "other"`},
+		"a plain warning":       {file: valid, plan: `{"steps": [{"warnings": ["x"]}]}`, want: `"code": "other"`},
 	} {
 		f, host := fakeswarm.Start(t)
 		f.RegistryStatus, f.Plan = c.registry, c.plan

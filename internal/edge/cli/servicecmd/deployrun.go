@@ -81,12 +81,11 @@ func (r *deployRun) run(ctx context.Context) (err error) {
 	if lines := r.dep.Conversions(); r.a.JSON && len(lines) > 0 {
 		_, _ = fmt.Fprintln(r.a.Err, r.stack.Mask.Text(strings.Join(lines, "\n"))) // a write error cannot be reported
 	}
-	switch r.plan, err = r.dep.Plan(ctx); {
-	case errors.Is(err, skepclient.ErrNotSupported) && !r.o.DryRun && r.o.planID == "":
-	// An older manager reports rejections during the deployment.
-	case err != nil:
+	r.plan, err = r.dep.Plan(ctx)
+	if err != nil {
 		return cmdutil.Unreachable(r.docker, err)
-	case r.o.DryRun:
+	}
+	if r.o.DryRun {
 		return deploy.Rejection("deployment", r.plan)
 	}
 	if err := r.dep.Check(r.plan, r.o.planID); err != nil {
@@ -162,8 +161,8 @@ func (r *deployRun) options(ctx context.Context) deploy.Options {
 }
 
 func (r *deployRun) apply(ctx context.Context) error {
-	if r.o.Message != "" && !r.dep.RecordsMessage() {
-		r.warn(warning.Note, "warning: the message is not recorded: a manager is older than Skep 0.22.0, or the stack is too large")
+	if r.o.Message != "" && !r.dep.LeaderDeploys() {
+		r.warn(warning.Note, "warning: the message is not recorded: the stack is too large, or the swarm has too many open deployments")
 	}
 	r.began = true
 	err := r.dep.Run(ctx, r.o.planID)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -189,8 +188,5 @@ func readUpgrade(from *bufio.Reader, req *http.Request) error {
 	}
 	refused := &refusal{Message: resp.Status, status: resp.StatusCode}
 	_ = json.NewDecoder(io.LimitReader(resp.Body, 1<<16)).Decode(refused) // otherwise the status is the message
-	if refused.Message == "page not found" {
-		return errors.New("forwarding needs Skep 0.27.0 on the manager and on the task's node: `skep nodes` lists the versions")
-	}
 	return refused
 }

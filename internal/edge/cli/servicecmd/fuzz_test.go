@@ -4,12 +4,6 @@ import (
 	"testing"
 )
 
-func FuzzParseDetails(f *testing.F) {
-	f.Add("com.docker.swarm.node.id=n1,com.docker.swarm.task.id=t1")
-	f.Add("a=%zz,=,b")
-	f.Fuzz(func(_ *testing.T, s string) { parseDetails(s) })
-}
-
 func FuzzParseScale(f *testing.F) {
 	f.Add("web=3")
 	f.Add("=")

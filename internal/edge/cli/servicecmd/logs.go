@@ -25,8 +25,6 @@ type logsFlags struct {
 	around                                                            int
 }
 
-var errNoAccessLogs = errors.New("this manager has no access logs: --https needs Skep 0.9.0 there")
-
 func logsCommand(a *cmdutil.App) *cobra.Command {
 	var o logsFlags
 	c := &cobra.Command{
@@ -58,19 +56,7 @@ its reason. Each node keeps up to 10 MiB for each service, and --tail applies to
 			if err != nil {
 				return err
 			}
-			err = printLogs(c.Context(), a, d, query, &o)
-			if !errors.Is(err, skepclient.ErrNotSupported) {
-				return err
-			}
-			if o.https {
-				return errNoAccessLogs
-			}
-			if len(given) > 1 || o.until+o.grep != "" || o.stdout != o.stderr {
-				return fmt.Errorf("this manager can only print the whole log of one service or task: searching needs Skep 0.5.0 there: %w", err)
-			}
-			return printLegacyLogs(c.Context(), a, d, given[0], client.ServiceLogsOptions{
-				ShowStdout: true, ShowStderr: true, Details: !o.raw, Follow: o.follow, Tail: o.tail, Since: query.Since, Timestamps: o.timestamps,
-			}, o.raw)
+			return printLogs(c.Context(), a, d, query, &o)
 		},
 	}
 	f := c.Flags()
@@ -134,8 +120,6 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 			if _, err := fmt.Fprintln(a.Err, l.Note); err != nil {
 				return fmt.Errorf("print: %w", err)
 			}
-		case o.https && l.Stream != "" && l.Stream != skepclient.AccessStream:
-			return errNoAccessLogs
 		case l.Stream != "":
 			last = l.Time
 			to := a.Out

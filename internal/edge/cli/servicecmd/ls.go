@@ -77,10 +77,9 @@ func serviceRows(ctx context.Context, d *client.Client, stack string) (rows [][]
 	return rows, nil
 }
 
-// lacksSummaries reports whether an error is that of an older manager or leader, or of a role that may read only
-// Docker's list.
+// lacksSummaries reports whether an error is that of Docker Engine, or of a role that may read only Docker's list.
 func lacksSummaries(err error) bool {
-	return deploy.NotSupported(err) || deploy.HasStatus(err, http.StatusNotFound) || deploy.HasStatus(err, http.StatusForbidden)
+	return deploy.HasStatus(err, http.StatusNotFound) || deploy.HasStatus(err, http.StatusForbidden)
 }
 
 // dockerServiceRows is serviceRows from Docker's list and the overview of the whole swarm.
@@ -112,10 +111,10 @@ func listByName(ctx context.Context, d *client.Client, stack string) ([]swarm.Se
 	return list.Items, nil
 }
 
-// taskCounts returns the column RUNNING by service id, from the health model. It is empty for managers without one.
+// taskCounts returns the column RUNNING by service id, from the health model. It is empty for Docker Engine.
 func taskCounts(ctx context.Context, d *client.Client) map[string]string {
 	o, err := skepclient.New(d).Overview(ctx)
-	if err != nil || o.GetHealth() == "" {
+	if err != nil {
 		return nil
 	}
 	counts := map[string]string{}

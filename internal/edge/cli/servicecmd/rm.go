@@ -126,7 +126,7 @@ func removeService(ctx context.Context, a *cmdutil.App, d *client.Client, name s
 }
 
 // describeData says what becomes of the data of services that are about to be removed. It is silent about what it cannot
-// find out, as from an older manager.
+// find out.
 func describeData(ctx context.Context, a *cmdutil.App, d *client.Client, services ...string) []string {
 	var records *skepv1.SlotVolumesResponse
 	var statuses *skepv1.ListBackupStatusResponse

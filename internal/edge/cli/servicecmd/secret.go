@@ -115,16 +115,13 @@ func rotateSecret(ctx context.Context, a *cmdutil.App, w rotationOptions, secret
 	}
 	api := skepclient.New(d)
 	req.Skip = w.skip
-	// An older manager would ignore --skip. It has no plans either, so asking for one fails first.
-	if w.plan || len(w.skip) > 0 {
+	if w.plan {
 		plan, err := api.PlanRotation(ctx, secret, skepclient.RotationRequest{Rollback: req.Rollback, Skip: req.Skip})
 		if err != nil {
 			return cmdutil.Unreachable(d, err)
 		}
-		if w.plan {
-			printLines(a, plan)
-			return a.PrintResponse(plan, nil)
-		}
+		printLines(a, plan)
+		return a.PrintResponse(plan, nil)
 	}
 	change := api.RotateSecret
 	if req.Rollback {

@@ -89,7 +89,7 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 
 // noteLeftOut names the data of a service that its backup has left out.
 func noteLeftOut(ctx context.Context, a *cmdutil.App, status *skepv1.BackupStatus) {
-	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false)) // a leader before 1.2.0 has none
+	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false)) // the backup has succeeded regardless
 	a.NoteUncovered(slices.DeleteFunc(list.GetPlaces(), func(p *skepv1.Place) bool {
 		return p.GetService() != status.GetSlot().GetService() && backups.SeriesOf(p) != backups.SeriesOf(status)
 	}))

@@ -87,16 +87,6 @@ func TestRecoveryKey(t *testing.T) {
 	}
 }
 
-func TestRestoreWarnsOfOtherSwarmWithOlderLeader(t *testing.T) {
-	host := backupManager(t, map[string]string{
-		"POST /restore": `{"kind": "RESTORE", "backup": {"snapshot": "aa", "slot": {"service": "db", "slot": 1}}}`,
-		"GET /backups":  `{"backups": [{"snapshot": "ff", "swarm": "lost", "foreign": true}, {"snapshot": "aa", "swarm": "new"}]}`,
-	})
-	if out := clitest.Must(t, host, "volume", "restore", "db", "--plan"); !strings.Contains(out, "use --backup ff") {
-		t.Error(out)
-	}
-}
-
 func TestRestoreUnderNameInUse(t *testing.T) {
 	host := backupManager(t, map[string]string{
 		"POST /restore": `{"kind": "RESTORE", "to": "w2", "volumes": [{"name": "copy"}]}`,

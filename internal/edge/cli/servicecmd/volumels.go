@@ -65,7 +65,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 		backups, failed := api.ListBackupStatus(ctx)
 		o.Backups, backupsErr = backups.GetSlots(), failed
 	}, func() {
-		places, _ := api.ListPlaces(ctx, false) // a leader before 1.2.0 has none, and the other calls report any other error
+		places, _ := api.ListPlaces(ctx, false) // the other calls report an error
 		o.Places = places.GetPlaces()
 	})
 	switch {

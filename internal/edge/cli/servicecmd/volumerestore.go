@@ -131,9 +131,6 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 	for _, line := range planfmt.SinceBackup(t.GetSinceBackup()) {
 		a.Infof("%s", line)
 	}
-	if b := t.GetBackup(); t.GetSinceBackup() == nil { // an older leader
-		warnOfSelected(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
-	}
 	if len(t.GetSlots()) > 0 {
 		warnOfNewerCopy(ctx, a, t)
 		return
@@ -147,7 +144,7 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 	}
 }
 
-// warnOfSelected prints the warnings about a backup that the leader cannot send with a dump, or is too old to know.
+// warnOfSelected prints the warnings about a backup that the leader cannot send with a dump.
 func warnOfSelected(ctx context.Context, a *cmdutil.App, selector *skepv1.BackupSelector) {
 	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector))
 	selected, err := backups.Select(list.GetBackups(), selector, time.Now())
@@ -156,24 +153,6 @@ func warnOfSelected(ctx context.Context, a *cmdutil.App, selector *skepv1.Backup
 	}
 	if text := restores.NewerThanState(list.GetRestoredState(), selected); text != "" {
 		_, _ = fmt.Fprintln(a.Err, "warning: "+text) // standard output may have the dump
-	}
-	if !list.GetChecksOrigin() {
-		warnOfOtherSwarm(a, list, selected)
-	}
-}
-
-// warnOfOtherSwarm stands in for the check that leaders before 0.27.0 lack. It points to the last backup of another swarm
-// if one of this swarm is selected, which lacks the data of a service that was deployed before it was restored.
-func warnOfOtherSwarm(a *cmdutil.App, list *skepv1.ListVolumeBackupsResponse, selected *skepv1.VolumeBackup) {
-	if selected.GetForeign() || selected.GetSwarm() == "" {
-		return
-	}
-	for _, b := range slices.Backward(list.GetBackups()) {
-		if b.GetForeign() {
-			a.Infof("warning: this backup is from this swarm. Another swarm backed up %s until %s: if its data was never restored here, "+
-				"use --backup %.8s", volumes.SlotName(list.GetSlot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetSnapshot())
-			return
-		}
 	}
 }
 

@@ -7,12 +7,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
-// describeVerification returns the lines that say how much of its standby copy a failover has verified. v is nil if an
-// older leader has not verified it, or an older manager has dropped the result.
+// describeVerification returns the lines that say how much of its standby copy a failover has verified.
 func describeVerification(v *skepv1.StandbyVerification) (lines []string) {
-	if v == nil {
-		return []string{"warning: the copy may be unverified: a manager runs a version of Skep before 1.1.0"}
-	}
 	if v.GetFiles() > 0 {
 		lines = append(lines, fmt.Sprintf("verified the names and sizes of %d of %d files, and %s of %s of their contents",
 			v.GetCheckedFiles(), v.GetFiles(), cmdutil.ByteSize(int64(v.GetVerifiedBytes())), cmdutil.ByteSize(int64(v.GetBytes()))))

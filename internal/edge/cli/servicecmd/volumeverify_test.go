@@ -10,8 +10,7 @@ import (
 func TestDescribeVerification(t *testing.T) {
 	const counts = "verified the names and sizes of 2 of 3 files, and 40B of 50B of their contents"
 	for want, v := range map[string]*skepv1.StandbyVerification{
-		"warning: the copy may be unverified: a manager runs a version of Skep before 1.1.0": nil,
-		"warning: the copy is not verified: why":                                             {Error: "why"},
+		"warning: the copy is not verified: why": {Error: "why"},
 
 		counts + "\nwarning: a part of the copy is not verified: why\nwarning: \"data/\\n\" is damaged": {
 			Files: 3, CheckedFiles: 2, Bytes: 50, VerifiedBytes: 40, Error: "why", Damaged: []string{"data/\n"},

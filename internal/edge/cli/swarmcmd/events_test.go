@@ -82,7 +82,7 @@ func TestName(t *testing.T) {
 
 func TestStatusShowsNameAndChange(t *testing.T) {
 	f, host := fakeswarm.Start(t)
-	f.Overview = `{"name":"staging","problems":["web fails"],"details":[{"text":"web fails","change":{"service":"web","revision":"7",` +
+	f.Overview = `{"name":"staging","problems":["web fails"],"details":[{"text":"web fails","cause":"web fails","change":{"service":"web","revision":"7",` +
 		`"time":"2026-01-02T03:04:05Z","who":"user ci","changes":["image a → b"],"rollbackTo":"5"}}]}`
 	want := `(?s)^Name +staging\n.*web fails\n +likely cause: revision 7 of web by user ci, .*: image a → b\n.*skep rollback web 5`
 	if out := clitest.Must(t, host, "status"); !regexp.MustCompile(want).MatchString(out) {

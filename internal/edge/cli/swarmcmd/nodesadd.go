@@ -2,6 +2,7 @@ package swarmcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,8 +12,6 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/provision"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
@@ -103,10 +102,8 @@ func versionOf(ctx context.Context, d *client.Client, id string) (string, error)
 	if err != nil {
 		return "", fmt.Errorf("read the swarm's version: %w", err)
 	}
-	engine := n.Node.Description.Engine
-	if feature.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: engine.Labels}}) < feature.LevelProjects {
-		return "", fmt.Errorf("the swarm is older than Skep %s: upgrade it, or install its version on the server and run the command that "+
-			"`skep token` prints", feature.SinceVersion(feature.LevelProjects))
+	if isDockerEngine(n.Node) {
+		return "", errors.New("the manager is a Docker Engine: install Skep on the server, and run the command that `skep token` prints")
 	}
-	return provision.Release(engine.EngineVersion), nil
+	return provision.Release(n.Node.Description.Engine.EngineVersion), nil
 }

@@ -121,7 +121,7 @@ func changeNode(ctx context.Context, a *cmdutil.App, name string, yes bool, edit
 // confirmEvictions asks the user if the new spec of a node would stop tasks.
 func confirmEvictions(ctx context.Context, a *cmdutil.App, d *client.Client, n swarm.Node) error {
 	moves, err := skepclient.New(d).PlanNode(ctx, n.ID, n.Spec)
-	if err != nil && !errors.Is(err, skepclient.ErrNotSupported) {
+	if err != nil && !errors.Is(err, skepclient.ErrNotSupported) { // Docker Engine has no plans
 		return cmdutil.Unreachable(d, err)
 	}
 	moves = slices.DeleteFunc(moves, func(m skepclient.NodeMove) bool { return m.Leave == 0 })

@@ -217,9 +217,8 @@ func newStatus(host string, i system.Info) status {
 		s.Problems, s.cutOff = append(s.Problems, i.Swarm.Error), true
 	}
 	for _, w := range i.Warnings {
-		// Docker's own hints, as about cgroup v1, are for `docker info`: nothing is wrong. Nor is it if version 1.0.0
-		// says why it has chosen the other runtime.
-		if !strings.HasPrefix(w, "WARNING:") && !strings.HasPrefix(w, "OCI runtime ") {
+		// Docker's own hints, as about cgroup v1, are for `docker info`: nothing is wrong.
+		if !strings.HasPrefix(w, "WARNING:") {
 			s.Problems = append(s.Problems, w)
 		}
 	}
@@ -228,22 +227,12 @@ func newStatus(host string, i system.Info) status {
 
 func (s *status) addOverview(data []byte, o *skepv1.OverviewResponse) {
 	s.Overview, s.overview = data, o
-	s.Managers = quorum{}
 	for _, n := range o.GetNodes() {
 		if n.GetId() == s.Node.ID {
 			s.Node.Leader = n.GetLeader()
 		}
-		if n.GetRole() != "manager" {
-			continue
-		}
-		s.Managers.Total++
-		if n.GetReachability() == "reachable" || n.GetLeader() {
-			s.Managers.Reachable++
-		}
 	}
-	if q := o.GetQuorum(); q != nil { // an older leader reports only roles
-		s.Managers.Total, s.Managers.Reachable = int(q.GetVoters()), int(q.GetReachable())
-	}
+	s.Managers = quorum{Total: int(o.GetQuorum().GetVoters()), Reachable: int(o.GetQuorum().GetReachable())}
 	s.Managers.Needed = s.Managers.Total/2 + 1
 	s.Managers.Held = s.Managers.Reachable >= s.Managers.Needed
 	s.Problems = slices.DeleteFunc(s.Problems, func(own string) bool { // the swarm may add advice
@@ -315,12 +304,9 @@ func printStatus(a *cmdutil.App, s status) error {
 
 // entry returns the lines of a problem: its sentence, its consequences, its origin and the next step.
 func entry(p *skepv1.Problem) string {
-	sentence, consequences := p.GetText(), ""
-	if p.GetCause() != "" { // older managers report only the whole text
-		sentence = p.GetCause()
-		for _, c := range p.GetConsequences() {
-			consequences += "\n  - " + strings.ReplaceAll(withRemedies(c, cmdutil.ErrorText(c.GetText())), "\n", "\n    ")
-		}
+	sentence, consequences := p.GetCause(), ""
+	for _, c := range p.GetConsequences() {
+		consequences += "\n  - " + strings.ReplaceAll(withRemedies(c, cmdutil.ErrorText(c.GetText())), "\n", "\n    ")
 	}
 	lines := withRemedies(p, cmdutil.ErrorText(sentence)) + cmdutil.Prefixed("\nas a result:", consequences) + origin(p)
 	hasNextStep := len(p.GetRemedies()) > 0 || p.GetChange().GetRollbackTo() != 0
@@ -386,7 +372,7 @@ func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
 // printLevel prints which managers hold back newer record kinds, as during a rolling upgrade.
 func printLevel(a *cmdutil.App, l *skepv1.LevelOverview) {
 	switch {
-	case l.GetLevel() == 0: // the leader predates levels
+	case l == nil:
 	case l.GetLevel() >= l.GetNewest():
 		a.Infof("Level      %d, supported by all managers", l.GetLevel())
 	default:

@@ -46,8 +46,7 @@ func TestProblemEntry(t *testing.T) {
 			&skepv1.Problem{Text: whole, Cause: "node n2 is down", Consequences: hit, Command: "skep explain db"},
 			"node n2 is down\nas a result:\n  - service db is down\n  - service web is degraded\nnext step: run `skep explain db`",
 		},
-		"older manager":       {&skepv1.Problem{Text: whole, Consequences: hit}, whole},
-		"command in the text": {&skepv1.Problem{Text: "run `skep resume web`", Command: "skep explain web"}, "run `skep resume web`"},
+		"command in the text": {&skepv1.Problem{Cause: "run `skep resume web`", Command: "skep explain web"}, "run `skep resume web`"},
 	} {
 		if diff := cmp.Diff(c.want, entry(c.problem)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
@@ -58,7 +57,7 @@ func TestProblemEntry(t *testing.T) {
 func TestWarningsOfTheNode(t *testing.T) {
 	s := newStatus("", system.Info{
 		Name: "m1", Swarm: swarm.Info{LocalNodeState: swarm.LocalNodeStateActive},
-		Warnings: []string{"OCI runtime crun is not installed", "WARNING: No swap limit support", "the disk is full"},
+		Warnings: []string{"WARNING: No swap limit support", "the disk is full"},
 	})
 	want := []string{"node m1: the disk is full. Prune it"}
 	s.addOverview(nil, &skepv1.OverviewResponse{Problems: want})

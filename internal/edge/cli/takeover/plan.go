@@ -88,7 +88,6 @@ type Move struct {
 	paths        map[string][]string   // the target's nodes that have the source of a bind mount, if that is known
 	dockerWrites map[string]bool       // the sources that a container of Docker can write to
 	inspected    map[string]inspection // by volume
-	oldTarget    bool                  // the target lacks the endpoints for volumes
 	helperImage  string
 }
 

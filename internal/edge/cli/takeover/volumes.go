@@ -2,7 +2,6 @@ package takeover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,9 +53,6 @@ func (m *Move) inspectVolumes(ctx context.Context) error {
 			}
 		}
 		found, err := skep.ImportVolume(ctx, skepclient.VolumeImport{Action: skepclient.ImportInspect, Volume: v.Name})
-		if m.oldTarget = errors.Is(err, skepclient.ErrNotSupported); m.oldTarget {
-			return nil
-		}
 		if err != nil {
 			return fmt.Errorf("inspect volume %s on Skep: %w", v.Name, err)
 		}
@@ -137,8 +133,6 @@ func (m *Move) volume(v *volume.Volume, decisions []*decision) (State, string) {
 		return Left, "it comes from the driver " + v.Driver
 	case here != nil && holdsData(here) != holdsData(v):
 		return Waits, "Skep has a volume of that name with other options: remove it there"
-	case holdsData(v) && m.oldTarget:
-		return Waits, "this Skep node is too old to receive volumes: upgrade it"
 	case holdsData(v) && here != nil:
 		if state, why := m.existingVolume(v.Name, decisions); state != Copy {
 			return state, why

@@ -1,8 +1,9 @@
-package convert
+package fakeswarm
 
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -15,16 +16,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
-// RolloutProgress approximates the progress of a service from Docker's API, for leaders that store no rollouts. current
-// are the service's tasks that are up to date, and former the others. The rollout has no ID.
-func RolloutProgress(s swarm.Service, current, former []swarm.Task) *skepv1.RolloutProgress {
+// RolloutProgress derives the progress of a service from its update status and its tasks. The rollout has no ID.
+func RolloutProgress(s swarm.Service, tasks []swarm.Task) *skepv1.RolloutProgress {
 	p := &skepv1.RolloutProgress{
 		ServiceName: s.Spec.Name, Rollout: rollout.FromStatus(nil), Monitor: durationpb.New(model.DefaultUpdateMonitor),
 		Job: s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil,
 	}
 	p.Scheduled = p.GetJob() && s.Spec.Labels[workload.ScheduleLabel] != ""
 	if u := s.UpdateStatus; u != nil {
-		state, _ := enum[api.UpdateStatus_UpdateState](api.UpdateStatus_UpdateState_value, string(u.State), "") // zero if unknown
+		state := api.UpdateStatus_UpdateState(api.UpdateStatus_UpdateState_value[strings.ToUpper(string(u.State))])
 		p.Rollout = rollout.FromStatus(&api.UpdateStatus{State: state, Message: u.Message})
 	}
 	if u := s.Spec.UpdateConfig; u != nil {
@@ -33,13 +33,8 @@ func RolloutProgress(s swarm.Service, current, former []swarm.Task) *skepv1.Roll
 	}
 	canary, _ := workload.CanaryOf(&api.Annotations{Labels: s.Spec.Labels})
 	p.PromoteAfter = durationpb.New(canary.Promote)
-	for _, t := range former {
-		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			p.Old++
-		}
-	}
-	slots := countSlots(p, s.Spec, current)
-	p.Serving, p.Wanted = max(p.GetRunning(), min(p.GetRunning()+p.GetOld(), wanted(s.Spec.Mode, slots))), wanted(s.Spec.Mode, slots)
+	slots := countSlots(p, s.Spec, tasks)
+	p.Serving, p.Wanted = p.GetRunning(), wanted(s.Spec.Mode, slots)
 	return p
 }
 
