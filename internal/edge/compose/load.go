@@ -63,7 +63,6 @@ func (s *source) load(ctx context.Context, o Options) (*Stack, error) {
 	}
 	if former := s.formerName(s.dir, s.details.ConfigFiles); o.Name == "" && former != "" && former != stack.Name {
 		stack.FormerName = former
-		stack.Former, _ = s.stack(ctx, o, former) // documented
 	}
 	return stack, nil
 }

@@ -84,9 +84,6 @@ func TestProjectSettings(t *testing.T) {
 			if got := fmt.Sprintf("%s %s %v %v", s.Name, s.FormerName, images, s.Inactive); got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
-			if s.FormerName != "" && s.Former.Services[0].Spec.Name != s.FormerName+"_web" {
-				t.Errorf("under its former name: %+v", s.Former)
-			}
 		})
 	}
 }

@@ -75,10 +75,8 @@ type Stack struct {
 	VariableUses []VariableUse `json:",omitempty"`
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
 	Inactive []string `json:",omitempty"`
-	// FormerName is the name that Skep derived before 0.6.0, if it differs. Former is the stack under that name, or
-	// nil if the files do not load under it.
+	// FormerName is the name that Skep derived before 0.6.0, if it differs.
 	FormerName string `json:",omitempty"`
-	Former     *Stack `json:",omitempty"`
 	// Dir is the directory of the first compose file.
 	Dir    string `json:"-"`
 	Inputs Inputs `json:"-"`

@@ -72,7 +72,7 @@ func (r *deployRun) run(ctx context.Context) (err error) {
 		return err
 	}
 	r.dep = deploy.New(r.docker, skepclient.New(r.docker), r.stack, r.withRecording(ctx, r.options(ctx)))
-	if err := r.dep.KeepFormerName(ctx); err != nil {
+	if err := r.dep.CheckFormerName(ctx); err != nil {
 		return err
 	}
 	if err := r.dep.Prepare(ctx); err != nil {

@@ -120,37 +120,21 @@ func TestPruneSparesInactiveProfiles(t *testing.T) {
 	}
 }
 
-// TestFormerStackName: a stack that runs under the name of older versions is neither duplicated nor replaced.
+// TestFormerStackName: a stack that runs under the name from before COMPOSE_PROJECT_NAME is neither duplicated nor replaced.
 func TestFormerStackName(t *testing.T) {
-	for name, c := range map[string]struct {
-		ports, env      string
-		kept, generated bool
-	}{
-		"the same":                {kept: true},
-		"generated names":         {generated: true, kept: true},
-		"another variable":        {env: "ROLE=staging"},
-		"another tag":             {env: "TAG=2"},
-		"another tag, fixed port": {env: "TAG=2", ports: "'80:80'", kept: true},
-	} {
-		f, host := fakeswarm.Start(t)
-		keys := "ports: [" + c.ports + "]"
-		if f.ProtectsVolumes = c.generated; c.generated {
-			keys += ", container_name: sql"
-		}
-		file := clitest.WriteCompose(t,
-			"name: old\nservices: {db: {image: 'db:${TAG:-1}', environment: [ROLE], volumes: ['data:/data'], "+keys+"}}\nvolumes: {data: {}}\n")
-		clitest.Must(t, host, "deploy", "--resolve-image=never", file)
-		if err := os.WriteFile(filepath.Join(filepath.Dir(file), ".env"), []byte("COMPOSE_PROJECT_NAME=new\n"+c.env), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		out, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file)
-		if len(f.Services) != 1 || c.kept && (err != nil || !strings.Contains(out, "keeping the stack name old")) ||
-			!c.kept && (err == nil || !strings.Contains(err.Error(), "--name old")) {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
-		clitest.Must(t, host, "deploy", "--resolve-image=never", "--name=new", file)
-		if out := clitest.Must(t, host, "deploy", "--resolve-image=never", file); !strings.Contains(out, "service new_db") {
-			t.Errorf("%s, with both stacks: %s", name, out)
-		}
+	f, host := fakeswarm.Start(t)
+	file := clitest.WriteCompose(t, "name: old\nservices: {db: {image: db, volumes: ['data:/data']}}\nvolumes: {data: {}}\n")
+	clitest.Must(t, host, "deploy", "--resolve-image=never", file)
+	if err := os.WriteFile(filepath.Join(filepath.Dir(file), ".env"), []byte("COMPOSE_PROJECT_NAME=new\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file)
+	if len(f.Services) != 1 || err == nil || !strings.Contains(err.Error(), "--name old") {
+		t.Errorf("%v\n%s", err, out)
+	}
+	clitest.Must(t, host, "deploy", "--resolve-image=never", "--name=old", file)
+	clitest.Must(t, host, "deploy", "--resolve-image=never", "--name=new", file)
+	if out := clitest.Must(t, host, "deploy", "--resolve-image=never", file); !strings.Contains(out, "service new_db") {
+		t.Errorf("with both stacks: %s", out)
 	}
 }
