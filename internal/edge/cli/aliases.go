@@ -14,7 +14,7 @@ func addAliases(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addAliases(sub)
 	}
-	if long := map[string]string{"ls": "list", "rm": "remove"}[c.Name()]; long != "" && !c.HasAlias(long) {
+	if long := map[string]string{"ls": "list", "rm": "remove"}[c.Name()]; long != "" {
 		c.Aliases = append(c.Aliases, long)
 	}
 	addOpposite(c, "detach", "wait", "")

@@ -42,7 +42,7 @@ func (f RuleFlags) Add(c *cobra.Command) {
 // Verb returns a copy of a command as the subcommand verb, so that it can be written like those of the other rules.
 func Verb(c *cobra.Command, verb, short, example string) *cobra.Command {
 	_, args, _ := strings.Cut(c.Use, " ")
-	c.Use, c.Aliases, c.Short, c.Long, c.Example = strings.TrimSpace(verb+" "+args), nil, short, short+".", example
+	c.Use, c.Short, c.Long, c.Example = strings.TrimSpace(verb+" "+args), short, short+".", example
 	return c
 }
 

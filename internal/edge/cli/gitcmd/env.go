@@ -48,9 +48,8 @@ the value by setting it.`,
 func envLsCommand(a *cmdutil.App) *cobra.Command {
 	var withValues bool
 	c := &cobra.Command{
-		Use:     "ls [STACK]",
-		Aliases: []string{"list"},
-		Short:   "List the stored variables",
+		Use:   "ls [STACK]",
+		Short: "List the stored variables",
 		Long: `List the variables of one stack, or of all, and who set them. PREVIOUS is the value that skep env rollback
 restores. The values are hidden unless you ask for them.`,
 		Example: `  skep env ls shop --values`,
@@ -186,10 +185,9 @@ func readVariables(a *cmdutil.App, files, args []string) (map[string]string, err
 func envRmCommand(a *cmdutil.App) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use:     "rm STACK [NAME…]",
-		Aliases: []string{"remove"},
-		Short:   "Remove stored variables",
-		Long:    `Remove variables of a stack, with their previous values. Variables outlive skep rm, as volumes do.`,
+		Use:   "rm STACK [NAME…]",
+		Short: "Remove stored variables",
+		Long:  `Remove variables of a stack, with their previous values. Variables outlive skep rm, as volumes do.`,
 		Example: `  skep env rm shop REPLICAS
   skep env rm shop --all`,
 		Args: cmdutil.Args(1, -1),

@@ -54,9 +54,8 @@ func switchCommand(a *cmdutil.App, verb, short string, action skepv1.ControlGitR
 
 func rmCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "rm STACK",
-		Aliases: []string{"remove"},
-		Short:   "Disconnect a stack from its branch",
+		Use:   "rm STACK",
+		Short: "Disconnect a stack from its branch",
 		Long: `Disconnect a stack from its branch, and delete its deploy key or token. The stack keeps running,
 and its variables stay.`,
 		Example: `  skep git rm shop`,

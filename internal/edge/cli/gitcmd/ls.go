@@ -15,9 +15,8 @@ import (
 
 func lsCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "ls [STACK]",
-		Aliases: []string{"list"},
-		Short:   "Show the commit that runs, and why a newer one does not",
+		Use:   "ls [STACK]",
+		Short: "Show the commit that runs, and why a newer one does not",
 		Long: `List the stacks that follow a branch, with the commit that runs and the state of the newest one. For one
 stack, also show its settings, its deploy key and the warnings or errors of its last deployment.`,
 		Example: `  skep git ls

@@ -102,9 +102,8 @@ func egressCommand(a *cmdutil.App) *cobra.Command {
 	rule := new(skepv1.OutwardRule)
 	req := &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{rule}}
 	c := &cobra.Command{
-		Use:     "egress RULE...",
-		Aliases: []string{"outward"},
-		Short:   "Set egress rules for services",
+		Use:   "egress RULE...",
+		Short: "Set egress rules for services",
 		Long: `Restrict egress from services to the Internet, other hosts and the nodes themselves. The rule applies
 to all services, or to those of one team or stack, regardless of their skep.egress label, which can
 only restrict them further. The rule for all services also applies to containers started with docker

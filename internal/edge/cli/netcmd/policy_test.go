@@ -15,7 +15,7 @@ func TestNetPolicy(t *testing.T) {
 	for _, line := range []string{
 		"net policy", "net policy close", "net policy close --all shop_default", "net policy close shop_default --plan",
 		"net policy close --all", "net policy open shop_default",
-		"net policy outward not cloud-credentials", "--json net policy", "explain shop_web shop_db:5432", "explain shop_worker shop_db:5432",
+		"net policy egress not cloud-credentials", "--json net policy", "explain shop_web shop_db:5432", "explain shop_worker shop_db:5432",
 		"--json explain shop_worker shop_db:5432",
 	} {
 		s.Run(t, "", strings.Fields(line)...)

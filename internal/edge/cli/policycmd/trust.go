@@ -47,9 +47,8 @@ func trustAddCommand(a *cmdutil.App) *cobra.Command {
 		req    = new(skepv1.ChangeTrustRequest)
 	)
 	c := &cobra.Command{
-		Use:     "add IMAGES",
-		Aliases: []string{"set"},
-		Short:   "Require a signature for matching images",
+		Use:   "add IMAGES",
+		Short: "Require a signature for matching images",
 		Long: `Require a signature for images. IMAGES is a repository, such as registry.example/shop/web, or a
 prefix followed by *: 'registry.example/shop/*', or '*' for all images. Quote it so that the shell
 does not expand the *. If several rules match an image, the longest wins. The rules of a

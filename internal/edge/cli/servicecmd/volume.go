@@ -127,9 +127,8 @@ func volumeReleaseCommand(a *cmdutil.App) *cobra.Command {
 		return api.ReleaseVolumes(ctx, selector)
 	}
 	c := slotsCommand(a, release, &cobra.Command{
-		Use:     "release SERVICE[.SLOT]",
-		Aliases: []string{"forget"},
-		Short:   "Let replicas start on any node, without their data",
+		Use:   "release SERVICE[.SLOT]",
+		Short: "Let replicas start on any node, without their data",
 		Long: `Let replicas start on any node, without their data. Use it when the data is lost or not needed.
 Without a slot, it releases all replicas of the service. It refuses while a replica runs on its data.
 All tasks of a shared volume are released together. For a removed service, it deletes the record.` + lastCopyHelp,

@@ -15,9 +15,8 @@ func volumeRemoveCommand(a *cmdutil.App) *cobra.Command {
 	var yes, plan bool
 	var only copySelection
 	c := &cobra.Command{
-		Use:     "rm VOLUME...",
-		Aliases: []string{"remove"},
-		Short:   "Delete volumes on all nodes",
+		Use:   "rm VOLUME...",
+		Short: "Delete volumes on all nodes",
 		Long: `Delete local volumes and their data on all nodes. It lists the copies, and asks first. A service that
 mounts the volume later starts with an empty one, on any node. Backups are kept.
 

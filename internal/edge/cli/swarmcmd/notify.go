@@ -170,7 +170,6 @@ func warnOfEmptyStacks(ctx context.Context, a *cmdutil.App, stacks []string) {
 func notifyLsCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Aliases: []string{"list"},
 		Short:   "List the targets of notifications",
 		Long:    `List the targets of notifications, the messages that wait for delivery, and why the last attempt failed.`,
 		Example: `  skep notify ls`,
@@ -201,7 +200,6 @@ func notifyLsCommand(a *cmdutil.App) *cobra.Command {
 func notifyRmCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "rm NAME",
-		Aliases: []string{"remove"},
 		Short:   "Remove a target of notifications",
 		Long:    `Remove a target of notifications. Its undelivered messages are discarded.`,
 		Example: `  skep notify rm ops`,
