@@ -33,7 +33,6 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 	}
 	reads := []func(){
 		func() { _, _ = p.deployedServices(ctx) },
-		func() { _, _ = p.defaultsRelease(ctx) },
 		func() { _, _ = p.importedProject(ctx) },
 	}
 	if len(p.stack.Binds) > 0 {

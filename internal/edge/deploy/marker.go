@@ -2,45 +2,24 @@ package deploy
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"maps"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
 )
 
-// This file passes the defaults of the swarm on to the services of a deployment.
+// This file has the label with which a deployment gives its services Skep's defaults in place of Docker's.
 
-// defaultsRelease returns the release whose defaults the swarm has, or "" if it is too old to say.
-func (p *Deployment) defaultsRelease(ctx context.Context) (string, error) {
-	return lookup(p, objectKey{kind: "release defaults"}, func() (string, error) {
-		report, err := p.skep.ReleaseDefaults(ctx, new(skepv1.GetDefaultsReleaseRequest))
-		if err != nil && !NotSupported(err) {
-			return "", fmt.Errorf("read the defaults of the swarm: %w", err)
-		}
-		return report.GetRelease(), nil
-	})
-}
-
-// markDefaults gives a service the label of the swarm's defaults, if that has any.
-func (p *Deployment) markDefaults(ctx context.Context, ready *readyService) error {
-	release, err := p.defaultsRelease(ctx)
-	if err != nil {
-		return err
-	}
+// markDefaults gives a service that label.
+func markDefaults(ready *readyService) {
+	asksStopFirst := stopsFirst(ready.spec.UpdateConfig) || stopsFirst(ready.spec.RollbackConfig)
 	labels := map[string]string{}
 	maps.Copy(labels, ready.spec.Labels)
-	delete(labels, workload.DefaultsLabel) // files may have copied it from a service
-	if value := releasedefaults.Label(release, stopsFirst(ready.spec.UpdateConfig) || stopsFirst(ready.spec.RollbackConfig)); value != "" {
-		labels[workload.DefaultsLabel] = value
-	}
+	labels[workload.DefaultsLabel] = releasedefaults.Label(releasedefaults.Newest, asksStopFirst)
 	ready.spec.Labels = labels
-	return nil
 }
 
 // newDefaults returns the value of that label if an existing service has another one, and otherwise nil.

@@ -70,9 +70,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 				one.spec = markRunOnce(one.spec)
 			}
 		}
-		if err := p.markDefaults(ctx, one); err != nil {
-			return err
-		}
+		markDefaults(one)
 		p.addAlias(s, one)
 		if err := p.addHostname(ctx, one); err != nil {
 			return err

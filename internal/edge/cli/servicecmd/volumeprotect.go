@@ -11,9 +11,7 @@ import (
 )
 
 func volumeProtectCommand(a *cmdutil.App) *cobra.Command {
-	const waitFlag = "wait-after-node-removal"
-	var wait bool
-	c := &cobra.Command{
+	return &cobra.Command{
 		Use:   "protect [on|off]",
 		Short: "Show or set whether services wait for their data by default",
 		Long: `Show or set whether services wait for their data by default.
@@ -22,26 +20,18 @@ The default applies to a service that writes to a local volume with one replica,
 slot. While it is on, such a service waits when the node of its data is down or drained. While it is
 off, the service starts elsewhere on an empty volume. The label skep.stay overrides the default.
 
-It is on in swarms that Skep 0.19.0 or later has created. In those of 0.27.0 or later, a protected
-service also keeps waiting after its node is removed, until you restore or release its data. Changing
-either setting restarts no task.`,
-		Example: `  skep volume protect on
-  skep volume protect on --wait-after-node-removal`,
+It is on unless you turn it off. A protected service also keeps waiting after its node is removed, until
+you restore or release its data. Changing the setting restarts no task.`,
+		Example:   `  skep volume protect on`,
 		ValidArgs: []string{"on", "off"},
 		Args:      cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			call := (*skepclient.Client).VolumeProtection
-			if len(given) == 0 && c.Flags().Changed(waitFlag) {
-				return fmt.Errorf("--%s needs on or off, as in `skep volume protect on --%[1]s`", waitFlag)
-			}
 			if len(given) > 0 {
 				if given[0] != "on" && given[0] != "off" {
 					return fmt.Errorf("%q is neither on nor off", given[0])
 				}
 				req := &skepv1.SetVolumeProtectionRequest{On: given[0] == "on"}
-				if c.Flags().Changed(waitFlag) {
-					req.WaitAfterNodeRemoval = &wait
-				}
 				call = cmdutil.With((*skepclient.Client).SetVolumeProtection, req)
 			}
 			return cmdutil.Show(c.Context(), a, call, func(p *skepv1.VolumeProtection) error {
@@ -53,15 +43,8 @@ either setting restarts no task.`,
 				if len(p.GetServices()) > 0 {
 					a.Infof("This applies to %s.", cmdutil.ListSome(p.GetServices()))
 				}
-				if p.GetWaitAfterNodeRemoval() {
-					a.Infof("Protected services keep waiting after their node is removed.")
-				} else {
-					a.Infof("When their node is removed, services without backups or moves start empty: --%s changes that.", waitFlag)
-				}
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&wait, waitFlag, false, "keep protected services waiting after their node is removed")
-	return c
 }

@@ -57,7 +57,6 @@ command talks to. The subcommands add, change, upgrade and remove nodes, and ske
 	}
 	nodes.AddCommand(&cobra.Command{Use: "ls", Short: nodes.Short, Hidden: true, Args: nodes.Args, RunE: nodes.RunE})
 	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a), nodesUpgradeCommand(a),
-		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a), nodesDefaultsCommand(a),
-		nodesDismissCommand(a))
+		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a), nodesDismissCommand(a))
 	return nodes
 }
