@@ -46,15 +46,13 @@ func (p *Deployment) checkConsent() error {
 	return fmt.Errorf("stack %s: %w: if the warnings describe what you intend, deploy again with --accept", p.stack.Name, ErrNeedsConsent)
 }
 
-// consentQuestion returns what to ask the user, or "" if the warnings are only to be read. A script that changes a
-// mount goes on, unless its stack has the record of an import.
+// consentQuestion returns what to ask the user, or "" if the warnings are only to be read.
 func (p *Deployment) consentQuestion() string {
 	has := func(code warning.Code) bool {
 		return slices.ContainsFunc(p.warned, func(w warning.Warning) bool { return w.Code == code })
 	}
-	guardsProtected := p.o.AskConsent != nil || p.imported != nil
 	switch {
-	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), p.hidesProtected && guardsProtected:
+	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), p.hidesProtected:
 		return "Tasks will no longer see what they have written there. Deploy?"
 	case has(warning.InputsDiffer), p.o.Unattended && slices.ContainsFunc(p.warned, warning.Warning.HidesData):
 		return "Deploy these files, and remember them?"

@@ -168,12 +168,9 @@ func TestTakingProtectedDataNeedsConsent(t *testing.T) {
 			answer := func(yes bool) deploy.Options {
 				return deploy.Options{AskConsent: func(string) (bool, error) { return yes, nil }}
 			}
-			got := []bool{isRefused(answer(false)), isRefused(answer(true)), isRefused(deploy.Options{})}
-			record := &skepv1.ImportedProject{Stack: "shop", Files: []string{"compose.yaml"}}
-			must[*skepv1.SetImportedProjectResponse](t)(s.skep.SetImportedProject(s.as("anna"), record))
-			got = append(got, isRefused(deploy.Options{}), isRefused(deploy.Options{Accept: true}))
-			if want := []bool{c.asks, false, false, c.asks, false}; !slices.Equal(got, want) {
-				t.Errorf("refused after no, after yes, in a script, in one for an imported stack, and with --accept: got %v, want %v", got, want)
+			got := []bool{isRefused(answer(false)), isRefused(answer(true)), isRefused(deploy.Options{}), isRefused(deploy.Options{Accept: true})}
+			if want := []bool{c.asks, false, c.asks, false}; !slices.Equal(got, want) {
+				t.Errorf("refused after no, after yes, in a script, and with --accept: got %v, want %v", got, want)
 			}
 		})
 	}

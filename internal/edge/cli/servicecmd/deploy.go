@@ -90,10 +90,9 @@ each rejected object and changes nothing. --plan only shows the plan: what would
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
 
 The command asks on a terminal, and otherwise needs --accept, if a copy of the project's files would hide
-what tasks have written to a volume, or if it omits a file, env file or profile that an imported stack
-remembers. It also asks before it takes a volume with data from a protected service; without a terminal,
-only an imported stack needs --accept for that. With --json, it prints a result even if it fails, with a
-code for each warning.
+what tasks have written to a volume, if it takes a volume with data from a protected service, or if it
+omits a file, env file or profile that an imported stack remembers. With --json, it prints a result even if
+it fails, with a code for each warning.
 
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
