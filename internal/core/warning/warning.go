@@ -19,6 +19,9 @@ const (
 	InputsDiffer Code = "inputs-differ"
 	// DataDiscarded is for the files in an anonymous volume of a service whose backups have an empty volume in their place.
 	DataDiscarded Code = "data-discarded"
+	// VariableReplaced is for a service that still runs with the value of its env file, such as the password of its database, and
+	// gets a stored one.
+	VariableReplaced Code = "variable-replaced"
 )
 
 // The codes of other risks to data and files.
@@ -34,7 +37,6 @@ const (
 
 // The codes of warnings about stored and secret variables.
 const (
-	VariableIgnored    Code = "variable-ignored"
 	VariableExposed    Code = "variable-exposed"
 	VariableUnverified Code = "variable-unverified"
 )
@@ -117,7 +119,7 @@ func Filter(list []Warning, matches func(Warning) bool) []Warning {
 
 // HidesData reports whether a service may no longer see data that it has written.
 func (w Warning) HidesData() bool {
-	return slices.Contains([]Code{MountRemoved, MountReplaced, VolumeBecomesCopy, InputsDiffer, DataDiscarded}, w.Code)
+	return slices.Contains([]Code{MountRemoved, MountReplaced, VolumeBecomesCopy, InputsDiffer, DataDiscarded, VariableReplaced}, w.Code)
 }
 
 // IsNote reports whether the code is that of a note.

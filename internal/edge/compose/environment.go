@@ -18,13 +18,6 @@ import (
 
 // This file assembles the environment of each service from its env files, the stored variables and its key environment.
 
-const (
-	// envFileKey, below x-skep, has the value envFileStored in a stack whose older services take the stored variables.
-	envFileKey, envFileStored = "env_file", "stored"
-	// optIn is the advice for such services.
-	optIn = "add `" + extensionKey + ": {" + envFileKey + ": " + envFileStored + "}` at the top level of the compose file"
-)
-
 // environments resolves the environments of a project's services.
 type environments struct {
 	*source
@@ -46,8 +39,8 @@ type serviceEnvironment struct {
 	declared types.MappingWithEquals
 	// secret are the variables that its label lists.
 	secret []string
-	// keepsValues is set for an older service that has not opted in to the stored variables.
-	keepsValues bool
+	// fileValues are the variables that its env files alone would give it. They are nil unless DeployedService.IsOld.
+	fileValues types.Mapping
 	// lacksDotEnv is set if the project's .env is one of its env files, and is missing.
 	lacksDotEnv bool
 	warnings    []warning.Warning
@@ -79,17 +72,11 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 	one := &serviceEnvironment{name: e.project.Name + "_" + withoutDots(c.Name)}
 	one.declared = c.Environment.Resolve(e.project.Environment.Resolve)
 	e.services[c.Name] = one
-	settings, _ := e.project.Extensions[extensionKey].(map[string]any)
-	one.keepsValues = (e.stored.HasOldManager || e.stored.Services[one.name].IsOld) && settings[envFileKey] != envFileStored
 	one.lacksDotEnv = slices.ContainsFunc(c.EnvFiles, e.isDotEnv) && !isFile(filepath.Join(e.dir, ".env"))
-	if err := e.checkEnvFiles(c, one); err != nil {
+	if err := e.checkEnvFiles(c); err != nil {
 		return err
 	}
-	stored := e.stored.Values
-	if one.keepsValues {
-		stored = nil
-	}
-	found, err := e.readEnvFiles(c, e.project.Environment, one.declared, stored)
+	found, err := e.readEnvFiles(c, e.project.Environment, one.declared, e.stored.Values)
 	if err != nil {
 		return fmt.Errorf("services.%s.env_file: %w", c.Name, err)
 	}
@@ -98,16 +85,19 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 		_ = readDotEnvFiles([]string{filepath.Join(e.dir, ".env")}, e.dotEnv, e.project.Environment) // it is missing or raw
 		unmute()
 	}
-	e.traceEnvFiles(c, one, stored)
+	e.traceEnvFiles(c, one)
+	if e.stored.Services[one.name].IsOld {
+		unmute := e.heard.mute()
+		one.fileValues, _ = e.readEnvFiles(c, e.project.Environment, one.declared, nil) // the service does not depend on it
+		unmute()
+	}
 	for _, entry := range entries {
 		if one.secret = append(one.secret, entry.Name); entry.Target != "" { // the label overrides env files
 			delete(found, entry.Name)
+			delete(one.fileValues, entry.Name)
 		}
 	}
 	one.values = found.ToMappingWithEquals().OverrideBy(one.declared)
-	if one.keepsValues && slices.ContainsFunc(c.EnvFiles, e.isDotEnv) {
-		e.warnOfKeptValues(one)
-	}
 	return nil
 }
 
@@ -117,7 +107,7 @@ func (e *environments) isDotEnv(f types.EnvFile) bool {
 }
 
 // checkEnvFiles fails if a required env file is missing, unless the stored variables stand in for it.
-func (e *environments) checkEnvFiles(c types.ServiceConfig, one *serviceEnvironment) error {
+func (e *environments) checkEnvFiles(c types.ServiceConfig) error {
 	for _, f := range c.EnvFiles {
 		_, err := os.Stat(f.Path)
 		if !errors.Is(err, fs.ErrNotExist) || !bool(f.Required) {
@@ -129,8 +119,6 @@ func (e *environments) checkEnvFiles(c types.ServiceConfig, one *serviceEnvironm
 			advice = "add the file; only the project's .env can be replaced by the variables that `skep env set` stores"
 		case len(e.stored.Values) == 0:
 			advice = fmt.Sprintf("add the file, or store its variables with `skep env set %s --env-file .env`", e.project.Name)
-		case one.keepsValues:
-			advice = fmt.Sprintf("%s, so it does not take the stored variables in its place: add the file, or %s", e.age(one), optIn)
 		default:
 			continue
 		}
@@ -159,8 +147,8 @@ func (e *environments) readEnvFiles(
 	return found, nil
 }
 
-// traceEnvFiles adds the uses of stored variables in the env files of a service, which gets those in stored.
-func (e *environments) traceEnvFiles(c types.ServiceConfig, one *serviceEnvironment, stored map[string]string) {
+// traceEnvFiles adds the uses of stored variables in the env files of a service.
+func (e *environments) traceEnvFiles(c types.ServiceConfig, one *serviceEnvironment) {
 	if len(c.EnvFiles) == 0 || len(e.stored.Values)+len(e.trace.removed) == 0 {
 		return
 	}
@@ -169,13 +157,11 @@ func (e *environments) traceEnvFiles(c types.ServiceConfig, one *serviceEnvironm
 	for name, value := range one.declared.ToMapping() {
 		declared[name] = new(tagged(value, e.trace.uses[variablePlace(c.Name, name)]...))
 	}
-	for name, value := range stored {
+	for name, value := range e.stored.Values {
 		values[name] = tagged(value, name)
 	}
 	for _, name := range e.trace.removed {
-		if !one.keepsValues {
-			values[name] = tagged("", name)
-		}
+		values[name] = tagged("", name)
 	}
 	found, _ := e.readEnvFiles(c, e.taggedEnv, declared, values) // it has succeeded without the tags
 	for name, value := range found {
@@ -189,24 +175,24 @@ func variablePlace(service, name string) place {
 	return place{"services", service, "environment." + name}
 }
 
-// age says why a service keeps its values.
-func (e *environments) age(one *serviceEnvironment) string {
-	if e.stored.HasOldManager {
-		return "service " + one.name + " is in a swarm with a manager that is older than Skep 1.1.0"
-	}
-	return "service " + one.name + " was created before Skep 1.1.0"
-}
-
-// warnOfKeptValues names the stored variables that an older service does not get.
-func (e *environments) warnOfKeptValues(one *serviceEnvironment) {
-	ignored := slices.DeleteFunc(slices.Sorted(maps.Keys(e.stored.Values)), func(name string) bool {
+// overridesOf returns the variables of a service's env files that the stored ones replace or withhold.
+func (e *environments) overridesOf(stack *Stack, key string) (list []Override) {
+	one := e.services[key]
+	entries, _ := secretEntries(e.project.Services[key]) // resolve has checked them
+	for _, name := range slices.Sorted(maps.Keys(one.fileValues)) {
+		fileValue, value := one.fileValues[name], one.values[name]
 		_, isDeclared := one.declared[name]
-		return isDeclared || one.values[name] != nil && *one.values[name] == e.stored.Values[name]
-	})
-	if len(ignored) > 0 {
-		one.warn(warning.VariableIgnored, "%s, so its env_file has only the values of the file .env, and not the stored ones of %s: "+
-			"to use those, %s", e.age(one), some(ignored), optIn)
+		if isDeclared || value != nil && *value == fileValue {
+			continue
+		}
+		override := Override{Name: name, FileValue: fileValue}
+		if fileValue != "" && slices.Contains(one.secret, name) {
+			secret := stack.variableSecret(key, name, &fileValue, entries)
+			override.FileSecret = &secret.Spec
+		}
+		list = append(list, override)
 	}
+	return list
 }
 
 func (one *serviceEnvironment) warn(code warning.Code, format string, values ...any) {

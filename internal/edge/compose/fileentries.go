@@ -39,12 +39,9 @@ type FileEntry struct {
 func (s *Stack) readExtension(p *types.Project, written spellings) error {
 	settings, _ := p.Extensions[extensionKey].(map[string]any)
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if key != "files" && key != envFileKey {
-			s.Notes = append(s.Notes, fmt.Sprintf("x-skep: %q has no effect: the keys are files and %s", key, envFileKey))
+		if key != "files" {
+			s.Notes = append(s.Notes, fmt.Sprintf("x-skep: %q has no effect: the only key is files", key))
 		}
-	}
-	if value, given := settings[envFileKey]; given && value != envFileStored {
-		return fmt.Errorf("x-skep.%s: %q is not a setting: write %q", envFileKey, fmt.Sprint(value), envFileStored)
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		if p.Services[key].Extensions[extensionKey] != nil {

@@ -91,6 +91,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 	for i := range stack.Services {
 		service := &stack.Services[i]
 		service.LacksDotEnv, service.Warnings = env.services[service.Key].lacksDotEnv, env.services[service.Key].warnings
+		service.Overrides = env.overridesOf(stack, service.Key)
 	}
 	env.warnOfExposedSecrets(stack)
 	stack.Defaults, stack.Mask, stack.LogMask = s.defaults, s.mask(stack.Name), s.logMask(stack)

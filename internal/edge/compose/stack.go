@@ -109,6 +109,15 @@ type Service struct {
 	LacksDotEnv bool `json:",omitempty"`
 	// Warnings are about the stored variables in its environment.
 	Warnings []warning.Warning `json:",omitempty"`
+	// Overrides are listed only if DeployedService.IsOld.
+	Overrides []Override `json:"-"`
+}
+
+// Override is a variable of an env file that a stored variable replaces or withholds.
+type Override struct {
+	Name, FileValue string
+	// FileSecret is the secret with FileValue, if the service gets the variable as a secret.
+	FileSecret *swarm.SecretSpec
 }
 
 // Secret is a secret to create, or an external one that must exist.

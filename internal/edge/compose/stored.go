@@ -22,15 +22,13 @@ type Stored struct {
 	ForAdmin bool
 	// Services are the deployed services, by name.
 	Services map[string]DeployedService
-	// HasOldManager is set if the swarm cannot tell yet which services are older than Skep 1.1.0. All then count as older.
-	HasOldManager bool
 }
 
 // DeployedService is a service that the swarm has.
 type DeployedService struct {
 	// Env has the plain variables of its spec.
 	Env types.Mapping
-	// IsOld is set if it was created before Skep 1.1.0.
+	// IsOld is set if it may still run with the values of its env files in place of the stored ones.
 	IsOld bool
 }
 

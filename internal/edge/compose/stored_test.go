@@ -132,29 +132,15 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			stored: Stored{Values: values("A=1 KEY=k")}, want: "A=1",
 		},
 
-		"an old service keeps its values": {
+		"an old service": {
 			files:  []string{plain + secret, ".env", "A=local\nKEY=local"},
-			stored: Stored{Values: values("A=1 B=2 KEY=k"), Services: deployed(true, "A=local KEY=local")}, want: "A=local KEY=local variable-ignored",
-			said: "other values for KEY,", // for the secret; the stored A is not used
+			stored: Stored{Values: values("A=1 B=2 KEY=k"), Services: deployed(true, "A=local KEY=local")}, want: "A=1 B=2 variable-withheld",
+			said: "other values for A, KEY,",
 		},
-		"and follows its file": {
-			files: []string{plain, ".env", "A=2"}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=1")}, want: "A=2 variable-ignored",
+		"needs no file": {files: []string{plain}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=1 B=2")}, want: "A=1"},
+		"an unknown setting": {
+			files: []string{plain + "x-skep: {env_file: stored}"}, stored: Stored{Values: values("A=1")}, want: "A=1", said: `"env_file" has no effect`,
 		},
-		"and needs its file": {
-			files: []string{plain}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=1 B=2")}, said: "x-skep: {env_file: stored}",
-		},
-		"until it opts in": {
-			files: []string{plain + "x-skep: {env_file: stored}"}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=local")}, want: "A=1",
-		},
-		"with an old manager": {
-			files:  []string{"services: {web: {image: a, env_file: .env, environment: {P: $KEY}}}\n" + secret, ".env", "A=local"},
-			stored: Stored{Values: values("A=1 KEY=k"), HasOldManager: true}, want: "A=local P=k variable-ignored variable-exposed",
-		},
-		"and an opt-in": {
-			files:  []string{plain + secret + "x-skep: {env_file: stored}"},
-			stored: Stored{Values: values("A=1 KEY=k"), HasOldManager: true}, want: "A=1 variable-withheld",
-		},
-		"a wrong setting": {files: []string{"services: {web: {image: a}}\nx-skep: {env_file: yes}"}, said: `write "stored"`},
 		"a list without quotes": {
 			files: []string{"services: {web: {image: a, environment: {A: a, B: b}, deploy: {labels: {skep.secret.env: A, B}}}}"}, said: "in quotes",
 		},

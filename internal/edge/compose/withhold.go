@@ -75,7 +75,7 @@ func hasAny(value string, secrets []string) bool {
 }
 
 // withholdSecrets removes the plain variables that contain the stored value of a secret, and those of env files that
-// contain a part of one. A service that has such a variable keeps it, if the files name it or the service is an older one.
+// contain a part of one. A service that has such a variable keeps it, if the files name it.
 // Any other variable with the value of a secret gets a warning. It also finds the stored variables that are plain.
 func (e *environments) withholdSecrets() {
 	secrecies, secrets := e.secrecies(), e.secretValues()
@@ -107,7 +107,7 @@ func (e *environments) withholdSecrets() {
 				continue
 			}
 			_, isDeployed := e.stored.Services[one.name].Env[name]
-			if mayHaveIt := isDeployed || e.stored.HasOldManager; mayHaveIt && (isDeclared || one.keepsValues) {
+			if isDeployed && isDeclared {
 				exposed = append(exposed, name)
 				continue
 			}

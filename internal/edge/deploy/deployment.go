@@ -227,6 +227,11 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 		return err
 	}
 	p.warnOfVariables()
+	for _, s := range p.stack.Services {
+		if err := p.warnOfOverrides(ctx, s); err != nil {
+			return err
+		}
+	}
 	if p.o.DryRun || p.o.Unattended {
 		p.noteDefaults()
 	}

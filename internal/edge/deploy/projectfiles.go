@@ -175,7 +175,7 @@ func aligned(conversions []projectfiles.Conversion) (lines []string) {
 func (p *Deployment) hasSecrets(ctx context.Context, secrets []swarm.SecretSpec) (bool, error) {
 	plan, err := p.skep.Plan(ctx, skepclient.PlanRequest{Stack: p.stack.Name, Secrets: secrets})
 	if err != nil {
-		return false, fmt.Errorf("compare the project's files: %w", err)
+		return false, fmt.Errorf("compare secrets: %w", err)
 	}
 	return !slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool {
 		return s.GetKind() == "secret" && s.GetAction() != specdiff.PlanKeep

@@ -8,17 +8,18 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// StoredVariables returns the variables that the swarm stores, by stack: for one, or for all if stack is "". A user
-// who may not read them cannot deploy either.
+// StoredVariables returns the variables that the swarm stores, by stack: for one, or for all if stack is "". A user who
+// may not read them cannot deploy either.
 func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) (map[string]compose.Stored, error) {
 	list, err := api.ListVariablesForDeployment(ctx, stack)
 	if err != nil && !HasStatus(err, http.StatusForbidden) {
@@ -28,17 +29,64 @@ func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) 
 	for _, v := range list.GetStacks() {
 		stored[v.GetStack()] = compose.Stored{
 			Values: v.GetValues(), Previous: variables.PreviousValues(v), Authors: v.GetAuthors(), ForAdmin: list.GetAdmin(),
-			Services: map[string]compose.DeployedService{}, HasOldManager: feature.Level(list.GetLevel()) < feature.LevelSafeguards,
+			Services: map[string]compose.DeployedService{},
 		}
 	}
 	for _, s := range list.GetServices() {
 		if of, isListed := stored[s.GetStack()]; isListed {
-			of.Services[s.GetName()] = compose.DeployedService{
-				Env: types.NewMapping(s.GetEnv()), IsOld: feature.Level(s.GetCreatedLevel()) < feature.LevelSafeguards,
-			}
+			of.Services[s.GetName()] = compose.DeployedService{Env: types.NewMapping(s.GetEnv()), IsOld: predatesStoredEnvFiles(s)}
 		}
 	}
 	return stored, nil
+}
+
+// predatesStoredEnvFiles reports whether a service was created before Skep 1.1. Until 1.3, the stored variables did not
+// reach such a service through env_file.
+func predatesStoredEnvFiles(s *skepv1.ServiceEnvironment) bool {
+	const levelOfVersion11 = 21
+	return s.GetCreatedLevel() < levelOfVersion11
+}
+
+// warnOfOverrides names the variables in which a service still runs with the value of its env file, and is about to get the
+// stored one. That needs consent, since the stored value may be a password that the service's data does not have.
+func (p *Deployment) warnOfOverrides(ctx context.Context, s compose.Service) error {
+	before := p.ready[s.Key].before
+	if before == nil || before.Spec.TaskTemplate.ContainerSpec == nil {
+		return nil
+	}
+	running := types.NewMapping(before.Spec.TaskTemplate.ContainerSpec.Env)
+	var names []string
+	for _, override := range s.Overrides {
+		value, isPlain := running[override.Name]
+		isReplaced := isPlain && value == override.FileValue
+		if !isPlain && override.FileSecret != nil {
+			var err error
+			isReplaced, err = p.replacesSecret(ctx, *override.FileSecret)
+			if err != nil {
+				return fmt.Errorf("compare the variable %s of service %s: %w", override.Name, s.Spec.Name, err)
+			}
+		}
+		if isReplaced {
+			names = append(names, override.Name)
+		}
+	}
+	if len(names) > 0 {
+		p.warn(warning.VariableReplaced, fmt.Sprintf("warning: service %s runs with the value of its env file for %s, and the stored "+
+			"variables replace that: compare them with `skep env ls %s --values`", s.Spec.Name, strings.Join(names, ", "), p.stack.Name))
+	}
+	return nil
+}
+
+// replacesSecret reports whether the swarm has a secret with this value, and the deployment gives it another one.
+func (p *Deployment) replacesSecret(ctx context.Context, old swarm.SecretSpec) (bool, error) {
+	i := slices.IndexFunc(p.stack.Secrets, func(s compose.Secret) bool { return s.Spec.Name == old.Name && !s.External })
+	if i >= 0 {
+		isUnchanged, err := p.hasSecrets(ctx, []swarm.SecretSpec{p.stack.Secrets[i].Spec})
+		if err != nil || isUnchanged {
+			return false, err
+		}
+	}
+	return p.hasSecrets(ctx, []swarm.SecretSpec{old})
 }
 
 // warnOfVariables reports what the files say about the variables of the services, and compares those with the

@@ -54,6 +54,8 @@ func (p *Deployment) consentQuestion() string {
 	switch {
 	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), p.hidesProtected:
 		return "Tasks will no longer see what they have written there. Deploy?"
+	case has(warning.VariableReplaced):
+		return "Services will get the stored values of these variables. Deploy?"
 	case has(warning.InputsDiffer), p.o.Unattended && slices.ContainsFunc(p.warned, warning.Warning.HidesData):
 		return "Deploy these files, and remember them?"
 	}

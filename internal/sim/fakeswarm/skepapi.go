@@ -52,6 +52,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	switch {
 	case path == "/skep/v1/plan":
 		_, _ = w.Write([]byte(cmp.Or(f.Plan, `{}`)))
+	case path == "/skep/v1/variables":
+		_, _ = w.Write([]byte(cmp.Or(f.Variables, `{}`)))
 	case r.Method == http.MethodGet && isEmptyList(path):
 		_, _ = w.Write([]byte(`{}`))
 	case path == "/skep/v1/host-paths/find":
@@ -175,7 +177,7 @@ func isEmptyList(path string) bool {
 	switch kind {
 	case "imported-projects", "project-volumes":
 		return true
-	case "git", "teams", "variables", "volumes":
+	case "git", "teams", "volumes":
 		return rest == ""
 	}
 	return false

@@ -44,8 +44,8 @@ type Swarm struct {
 
 	// The responses of three endpoints. An endpoint without one does not exist.
 	Overview, Summaries, Distribution string
-	// Plan is the response to a request for a plan. The default has no steps.
-	Plan string
+	// Plan and Variables are the responses to requests for a plan and for the stored variables. The defaults are empty.
+	Plan, Variables string
 	// ProtectsVolumes is the swarm's default for the protection of volumes.
 	ProtectsVolumes bool
 	// RegistryStatus is the HTTP status with which the registry rejects a request for an image's digest.

@@ -91,8 +91,9 @@ removed, and which tasks would restart. --as-planned deploys only if the plan is
 
 The command asks on a terminal, and otherwise needs --accept, if a copy of the project's files would hide
 what tasks have written to a volume, if it takes a volume with data from a protected service, or if it
-omits a file, env file or profile that an imported stack remembers. With --json, it prints a result even if
-it fails, with a code for each warning.
+omits a file, env file or profile that an imported stack remembers. So it does if a service has ignored a
+stored variable in favor of its env file, and now gets it. With --json, it prints a result even if it fails,
+with a code for each warning.
 
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
@@ -158,7 +159,7 @@ promotion is due at least a minute before the timeout.`,
 	c.MarkFlagsMutuallyExclusive("plan", "wait")
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
-	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before hiding data, or omitting a file that an imported stack remembers")
+	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before hiding data, replacing the values of an env file, or omitting a file that an imported stack remembers")
 	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
 	c.Flags().BoolVar(&o.SkipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
 	addJobFlags(c, &o)
