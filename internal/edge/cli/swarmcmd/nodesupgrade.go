@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/provision"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
@@ -30,7 +29,11 @@ func nodesUpgradeCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Upgrade Skep on servers, one at a time",
 		Long: `Install a release on servers of the swarm over SSH: first on the managers, with the leader last, and then on
 the workers. Containers keep running. Docker Engines, and nodes that run the release or a newer one, are
-skipped. The plan names the nodes that stay old, and the step after which managers cannot be downgraded.
+skipped. The plan names the nodes that stay old.
+
+The swarm migrates its state as soon as the upgraded managers form a quorum and no older manager is
+reachable. After that, the only way back is to restore the pre-upgrade backup. The command refuses a swarm
+of several nodes whose managers are older than the previous release: upgrade it to that release first.
 
 After each server, the command waits until its daemon reports the new version, the node is ready and can
 start tasks, and all services that were healthy are healthy. Otherwise it stops at the timeout. With three or
@@ -81,7 +84,6 @@ type nodesUpgrade struct {
 	servers   []*server
 	unlockKey string
 	view      upgrade.View
-	level     feature.Level
 }
 
 func (u *nodesUpgrade) run(ctx context.Context, addresses []string) (err error) {
@@ -96,9 +98,12 @@ func (u *nodesUpgrade) run(ctx context.Context, addresses []string) (err error) 
 	if err := u.checkServers(ctx); err != nil {
 		return err
 	}
+	if err := upgrade.CheckPath(u.view.Target, u.view.Nodes); err != nil {
+		return err
+	}
 	u.view.Before = u.view.Services
 	steps := upgrade.Plan(u.view.Target, u.view.Nodes)
-	limit := upgrade.DowngradeLimit(steps, u.level, u.view.Target, provision.Release(u.app.Version))
+	limit := upgrade.DowngradeLimit(steps, u.view.Target)
 	if err := u.printPlan(steps, limit); err != nil {
 		return err
 	}

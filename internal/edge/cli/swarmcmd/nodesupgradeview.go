@@ -190,7 +190,6 @@ func (u *nodesUpgrade) readSwarm(ctx context.Context) error {
 		return fmt.Errorf("list nodes: %w", err)
 	}
 	v := &u.view
-	u.level = feature.Level(overview.GetLevel().GetLevel())
 	v.Voters, v.Reachable = int(overview.GetQuorum().GetVoters()), int(overview.GetQuorum().GetReachable())
 	v.Nodes, v.Services = nil, nil
 	for _, s := range overview.GetServices() {

@@ -116,6 +116,8 @@ func (v View) faultOf(n Node) string {
 		return ""
 	case n.ID == v.Last && n.Version != v.Target:
 		return "still runs " + n.Version
+	case v.isLeftBehind(n):
+		return ""
 	case !n.Ready:
 		return "is not ready"
 	case n.Registered != n.Version:
@@ -128,8 +130,18 @@ func (v View) faultOf(n Node) string {
 	return ""
 }
 
+// isLeftBehind reports whether a node may be a manager that the others have migrated without. Only its upgrade brings it back.
+func (v View) isLeftBehind(n Node) bool {
+	isUpgradedManager := func(other Node) bool { return other.Manager && !other.Engine && other.Version == v.Target }
+	isOldManager := n.Manager && compare(n.Version, v.Target) < 0
+	return isOldManager && !n.Reachable && slices.ContainsFunc(v.Nodes, isUpgradedManager)
+}
+
 // quorumRisk says why a manager must not be restarted. One or two managers always lose their quorum for a moment.
 func (v View) quorumRisk(next Node) string {
+	if !next.Reachable {
+		return ""
+	}
 	var working int
 	var failed []string
 	for _, n := range v.Nodes {

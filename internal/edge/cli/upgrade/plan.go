@@ -51,7 +51,7 @@ type Step struct {
 }
 
 // Plan returns a step for each node that was given or stays old. Those to upgrade come first, in their order: managers
-// with the leader last, so that leadership changes once, and then workers.
+// that take no part in Raft, the other managers with the leader last, so that leadership changes once, and then workers.
 func Plan(target string, nodes []Node) []Step {
 	var steps []Step
 	for _, n := range nodes {
@@ -79,12 +79,14 @@ func Plan(target string, nodes []Node) []Step {
 func (s Step) rank() int {
 	switch {
 	case s.Action == Omit:
-		return 4
+		return 5
 	case s.Action == Skip:
-		return 3
+		return 4
 	case !s.Manager:
-		return 2
+		return 3
 	case s.Leader:
+		return 2
+	case s.Reachable:
 		return 1
 	}
 	return 0
@@ -105,15 +107,16 @@ func RestartsManager(steps []Step) bool {
 	return len(steps) > 0 && steps[0].Action == Install && steps[0].Manager
 }
 
-// compare orders versions. One that cannot be read is the oldest.
-func compare(x, y string) int {
-	read := func(text string) semver.Version {
-		if v, err := semver.NewVersion(text); err == nil {
-			return *v
-		}
+// compare orders versions.
+func compare(x, y string) int { return parse(x).Compare(parse(y)) }
+
+// parse reads a version. One that cannot be read is the oldest.
+func parse(version string) semver.Version {
+	v, err := semver.NewVersion(version)
+	if err != nil {
 		return semver.Version{}
 	}
-	return read(x).Compare(read(y))
+	return *v
 }
 
 // number returns a version without -dev.

@@ -10,7 +10,7 @@ import (
 	_ "github.com/skep-dev/skep/internal/sim/golden" // defines -update for `go test ./internal/edge/cli/... -update`
 )
 
-const old, target = "1.0.0", "1.1.0"
+const old, target = "1.2.0", "1.3.0"
 
 // nodes reads words such as m1:leader,new. A node is given, old and working by default, and a manager if it begins with m.
 func nodes(text string) (list []Node) {
@@ -21,7 +21,9 @@ func nodes(text string) (list []Node) {
 			ID: name, Name: name, Host: "ssh://" + name, Version: old, Manager: name[0] == 'm', Leader: has("leader"), Engine: has("docker"),
 			Ready: !has("down"), Reachable: name[0] == 'm' && !has("down") && !has("unreachable"),
 		}
-		for flag, version := range map[string]string{"new": target, "dev": target + "-dev", "newer": "1.10.0", "docker": "20.10.24"} {
+		for flag, version := range map[string]string{
+			"new": target, "dev": target + "-dev", "newer": "1.10.0", "older": "1.1.0", "docker": "20.10.24",
+		} {
 			if has(flag) {
 				n.Version = version
 			}
@@ -73,7 +75,7 @@ func TestNext(t *testing.T) {
 		{name: "resumed", swarm: three, want: "m3"},
 		{name: "new leader", swarm: "m1 m2:new m3:leader", last: "m2", want: "m1"},
 		{name: "end", swarm: "m1:leader,new w1:omitted,down w2:docker,down", last: "m1", want: "done"},
-		{name: "installer changed nothing", swarm: "m1:leader m2 m3", last: "m2", want: "m2 still runs 1.0.0", wait: true},
+		{name: "installer changed nothing", swarm: "m1:leader m2 m3", last: "m2", want: "m2 still runs 1.2.0", wait: true},
 		{name: "not back", swarm: "m1:leader,new w1:new,down w2", last: "w1", want: "w1 is not ready", wait: true},
 		{name: "not back from an earlier run", swarm: "m1:leader,new w1:new,down w2", want: "w1 is not ready", wait: true},
 		{name: "last one not back", swarm: "m1:leader,new w1:new,down", last: "w1", want: "w1 is not ready", wait: true},
@@ -85,6 +87,11 @@ func TestNext(t *testing.T) {
 		{name: "four of five", swarm: "m1:leader m2 m3 m4 m5:omitted,down", want: "m2"},
 		{name: "manager without a vote", swarm: "m1:leader m2 m3 m4:omitted", edit: func(v *View) { v.Voters, v.Reachable = 3, 2 }, want: "quorum", wait: true},
 		{name: "worker beside a lost manager", swarm: "m1:leader,new m2:new m3:omitted,down w1", want: "w1"},
+		{name: "left behind by the migration", swarm: "m1:down m2:new,leader m3:new w1", want: "m1"},
+		{name: "left behind, among five", swarm: "m1:leader,new m2:new m3:new m4:down m5:down", want: "m4"},
+		{name: "unreachable before any upgrade", swarm: "m1:leader m2 m3:unreachable", want: "m3 is not reachable", wait: true},
+		{name: "workers first", swarm: "m1:leader m2 m3 w1:new", want: "m2"},
+		{name: "much older worker", swarm: "m1:leader,new w1:older", want: "w1"},
 		{name: "one manager", swarm: "m1:leader", want: "m1"},
 		{name: "two managers", swarm: "m1:leader m2", want: "m2"},
 		{name: "service fails", swarm: three, last: "m2", edit: web("healthy", "degraded"), want: "web was healthy, and is now degraded", wait: true},
@@ -135,16 +142,36 @@ func TestFailedInstallerStops(t *testing.T) {
 	}
 }
 
+func TestCheckPath(t *testing.T) {
+	for _, c := range []struct {
+		swarm, target string
+		isRefused     bool
+	}{
+		{"m1:leader m2 m3 w1", target, false},
+		{"m1:leader w1:older", target, false},
+		{"m1:leader,older", target, false},
+		{"m1:leader,older w1:docker", target, false},
+		{"m1:leader,older w1:older", target, true},
+		{"m1:leader,older w1:new", target + "-dev", true},
+		{"m1:leader m2:older,omitted m3", target, true},
+		{"m1:leader,older m2:older m3:older", old, false},
+		{"m1:leader,older m2:older m3:older", "1.2.1", false},
+		{"m1:leader,new m2:new m3:older,down", target, false},
+	} {
+		if err := CheckPath(c.target, nodes(c.swarm)); (err != nil) != c.isRefused {
+			t.Errorf("%s to %s: %v", c.swarm, c.target, err)
+		}
+	}
+}
+
 func TestDowngradeLimit(t *testing.T) {
 	for _, c := range []struct{ swarm, target, want string }{
-		{"m1:leader m2 m3 w1", target, "rises from 20 to 21 when the last manager, m1,"},
-		{"m1:leader,new m2 m3:new", target + "-dev", "rises from 20 to 21 when the last manager, m2,"},
-		{"m1:leader m2 m3:omitted", target, "stays at 20 until m3 is upgraded"},
-		{"m1:leader,omitted w1", target, "stays at 20, so"},
-		{"m1:leader", "1.0.1", "stays at 20, so"},
-		{"m1:leader", "9.0.0", "may rise above 20"},
+		{"m1:leader m2 m3 w1", target, "even if you leave one out. After that, the only way back"},
+		{"m1:leader m2 m3:omitted", target + "-dev", "upgrade m3 too"},
+		{"m1:leader,omitted w1", target, "you can downgrade"},
+		{"m1:leader,older m2:older", old, "once all managers run it"},
 	} {
-		if got := DowngradeLimit(Plan(c.target, nodes(c.swarm)), 20, c.target, target+"-dev"); !strings.Contains(got, c.want) {
+		if got := DowngradeLimit(Plan(c.target, nodes(c.swarm)), c.target); !strings.Contains(got, c.want) {
 			t.Errorf("%s to %s: %s", c.swarm, c.target, got)
 		}
 	}
