@@ -361,7 +361,7 @@ func userRmCommand(a *cmdutil.App) *cobra.Command {
 including log and event streams. Their services keep running.
 
 The users, web UI links, join tokens and API sockets that a user has created stay valid. The command lists
-them, each with the command that removes it. Tokens and sockets from before Skep 1.2.0 have no author.`,
+them, each with the command that removes it. It cannot list those without a recorded author.`,
 		Example: `  skep user rm alice`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {

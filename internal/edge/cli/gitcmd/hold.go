@@ -16,8 +16,7 @@ func holdCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Hold each commit that would replace or remove the volume of a service, or turn it into a copy of the
 project's files, until an operator runs skep git sync --accept.
 
-That is the default for new connections. Those from before Skep 1.1.0 deploy such a commit with a warning
-until you run this command.`,
+That is the default. Otherwise, such a commit is deployed with a warning.`,
 		Example: `  skep git hold shop`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {

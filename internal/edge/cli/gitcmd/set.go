@@ -41,12 +41,11 @@ func setCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set STACK",
 		Short: "Change the rollback and the protection of a connection",
-		Long: `Change these two settings of a connection, and keep all others. New connections have both. Those from before
-Skep 1.1.0 have neither until you run this command.
+		Long: `Change these two settings of a connection, and keep all others. Both are on by default.
 
 With --on-failure rollback, the services of a failed commit return to their previous versions. Services
 that write to a volume or a bind mount do not, and neither do jobs, migrations, new services and services
-with their own failure_action. With the defaults of 1.2, scheduled jobs and services that start first do.
+with their own failure_action. Scheduled jobs and services that start first do.
 
 With --protect, skep deploy and the web UI ask before they replace the commit that runs. Scripts need
 skep deploy --override-git. This prevents mistakes, and is not a permission.`,

@@ -64,7 +64,7 @@ label. Connections that are not allowed are terminated. With --all, --team or --
 are closed as well.
 
 Published ports stay reachable from outside. Tasks are moved off nodes that cannot enforce the policy:
-those running Docker Engine or an older version of Skep.`,
+those running Docker Engine.`,
 		Example: `  skep net policy close shop_default --plan
   skep net policy close --all`,
 		Args: someOrAll(req, &req.CloseAll),

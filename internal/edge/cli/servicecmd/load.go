@@ -12,7 +12,7 @@ func loadCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Load images from archives onto this node",
 		Long: `Load images from archives that docker save wrote, or from OCI archives, onto the node that the
 command talks to. The file name - stands for standard input. Other nodes copy the images when
-their tasks need them, unless the swarm has Docker Engines or nodes that are too old for that.`,
+their tasks need them, unless the swarm has Docker Engines.`,
 		Example: `  skep load images.tar
   docker save shop:1 | ssh node2 skep load -`,
 		Args: cmdutil.Args(1, -1),

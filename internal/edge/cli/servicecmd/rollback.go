@@ -57,8 +57,8 @@ rollout has failed or you give --secrets. The command fails if an image is no lo
 registry.
 
 A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. If the
-swarm rejects any part, nothing is changed. With the defaults of 1.2, jobs and migrations stay, and so does
-a protected service of which only the tag has moved. The output names everything that stays.`,
+swarm rejects any part, nothing is changed. Jobs and migrations stay, and so does a protected service of
+which only the tag has moved. The output names everything that stays.`,
 		Example: `  skep rollback shop --plan
   skep rollback shop_web 4
   skep rollback shop --secrets`,

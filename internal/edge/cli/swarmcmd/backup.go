@@ -138,7 +138,7 @@ replace the CA of one with skep ca --rotate.`,
   skep backup restore -i backup.key swarm.backup
 
   # The state before the last upgrade
-  skep backup restore -i /var/lib/skep/backups/backup.key /var/lib/skep/backups/upgrade-20260102T030405Z-to-0.3.0.backup
+  skep backup restore -i /var/lib/skep/backups/backup.key /var/lib/skep/backups/upgrade-20260102T030405Z-to-1.3.0.backup
 
   # A copy of the swarm on other machines
   skep backup restore -i backup.key --alone --advertise-addr 10.1.0.5 swarm.backup`,

@@ -100,10 +100,10 @@ func diskAutoPruneCommand(a *cmdutil.App) *cobra.Command {
 enough. They keep each image that a container uses, or that a service or one of its revisions names, and
 all tagged images that no registry has. Each removal is in the node's log.
 
-With the defaults of 1.2, nodes also remove images without a tag. They start below both 15 % and 20 GiB of
-free space, and stop at 25 % or 30 GiB. If space is still low then, they remove the build cache.
+Nodes also remove images without a tag. They start below both 15 % and 20 GiB of free space, and stop at
+25 % or 30 GiB. If space is still low then, they remove the build cache.
 
-It is on in swarms that Skep 1.1.0 or later has created.`,
+It is on unless you turn it off.`,
 		Example:   `  skep disk auto-prune on`,
 		ValidArgs: []string{"on", "off"},
 		Args:      cmdutil.Args(0, 1),

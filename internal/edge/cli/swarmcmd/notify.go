@@ -129,7 +129,7 @@ func notifySetCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "set NAME",
 		Short: "Change what a target receives",
 		Long: `Choose whether a target receives the result of each deployment, in place of the problem and the rollbacks of
-a failed one. Targets that were added before version 1.1 do not.`,
+a failed one. By default, it does.`,
 		Example: `  skep notify set ops --deployments
   skep notify set ops --deployments=false`,
 		Args: cmdutil.Args(1, 1),

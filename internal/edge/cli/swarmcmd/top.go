@@ -51,8 +51,8 @@ cache.
 On a terminal, the display refreshes until you press Ctrl-C. Otherwise, and with --no-stream, the
 statistics are printed once.
 
-Containers that are not swarm tasks are listed without a reservation. Nodes that run Docker Engine or a
-version of Skep before 0.5.0 report no statistics.`,
+Containers that are not swarm tasks are listed without a reservation. Nodes that run Docker Engine report
+no statistics.`,
 		Example: `  skep top
   skep top shop_web
   skep top --node w1 --sort memory
