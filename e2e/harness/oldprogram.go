@@ -8,6 +8,13 @@ import (
 	"time"
 )
 
+// PreviousRelease is the commit of the last release, from which a swarm can be upgraded one node at a time.
+// PreviousVersion is its version.
+const (
+	PreviousRelease = "31f97def"
+	PreviousVersion = "1.2.0"
+)
+
 // ProgramAt returns the skep program of a commit, with the other programs in the same directory. The build is cached.
 func ProgramAt(t *testing.T, commit string) string {
 	t.Helper()

@@ -1,5 +1,7 @@
 package hosts
 
+import "github.com/skep-dev/skep/e2e/harness"
+
 // A profile imitates one kind of server, after its provider's documentation. In its scripts, $N is 11 for the first
 // server, 12 for the second, and so on. Its addresses are prefixes for that number.
 type profile struct {
@@ -16,7 +18,7 @@ type profile struct {
 func profiles() map[string]profile {
 	return map[string]profile{
 		"DigitalOcean": {
-			network: publicNetwork, server: droplet + ufw, firewall: true,
+			network: harness.PublicNetwork, server: harness.Droplet + ufw, firewall: true,
 			user: "root", login: "203.0.113.", advertised: "10.114.0.", reason: "it is on a private network",
 		},
 		"Hetzner": {
@@ -37,16 +39,6 @@ func profiles() map[string]profile {
 		},
 	}
 }
-
-const publicNetwork = `ip addr add 203.0.113.1/24 dev br0`
-
-// droplet has an anchor address beside its public one, and a private network.
-// Source: digitalocean.com/docs/networking/floating-ips/how-to/find-anchor-ips.
-const droplet = `
-ip addr add 203.0.113.$N/24 dev eth0
-ip addr add 10.19.0.$N/16 dev eth0
-ip addr add 10.114.0.$N/20 dev eth1
-ip route add default via 203.0.113.1`
 
 const ufw = `
 ufw logging off
@@ -103,7 +95,7 @@ ip route add default via 10.0.0.1`
 
 // sudoUser takes the place of root, as cloud-init arranges it.
 const sudoUser = `
-useradd --create-home --password '*' --shell /bin/bash cloud
+useradd --create-home --password '*' --harness.Shell /bin/bash cloud
 install -D -o cloud /root/.ssh/authorized_keys /home/cloud/.ssh/authorized_keys
 echo 'cloud ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/cloud
 sed -i 's/^/command="echo Please login as the user cloud.; exit 142" /' /root/.ssh/authorized_keys`
