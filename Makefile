@@ -178,7 +178,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-v11 full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-theft full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -190,17 +190,14 @@ full: deps-full ## run test, unit-slow, lint, e2e, vuln, interop, interop-29, th
 list-full: # prints fresh and the targets of full as JSON, for the workflow
 	@printf '["fresh"'; printf ',"%s"' $(FULL); echo ']'
 
-full-rolling: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades under load, and the return to a pre-upgrade backup (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^Test(Upgrade|ReturnToPreUpgradeBackup)$$' ./e2e/upgrade
+full-rolling: deps-full-rolling e2e-programs ## upgrades of real swarms from earlier releases, built from the git history (root)
+	SKEP_FULL=1 $(E2ETEST) -run '$(RUN)' ./e2e/upgrade
 
-full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## upgrades to each feature level from older versions, built from the git history (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^TestUpgrade.' ./e2e/upgrade
-
-full-v1: deps-full-upgrade build buildkit $(BIN)/gotestsum ## an upgrade from 1.0.0, with scenarios for what has changed since (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV1$$' ./e2e/upgrade
-
-full-v11: deps-full-v11 build $(BIN)/gotestsum ## an upgrade from 1.1.0, with scenarios for what has changed since (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV11' ./e2e/upgrade
+.PHONY: fixture
+fixture: deps-fixture build ## let the program of a release write its fixture in internal/sim/upgrades; RELEASE=VERSION@COMMIT (root)
+	@[[ "$(RELEASE)" == ?*@?* ]] || { echo "name the release, as in: make fixture RELEASE=1.2.0@31f97def" >&2; exit 1; }
+	SKEP_FIXTURE=$(RELEASE) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -run '^TestWriteFixture$$' ./e2e/upgrade
+	$(GO) test $(TESTFLAGS) ./internal/sim/upgrades -run '/^$(firstword $(subst @, ,$(RELEASE)))$$' -update
 
 full-compat: deps-full-compat e2e-programs $(BIN)/dockerfile-frontend ## third-party clients, compose keys, Dockerfile frontends, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
@@ -228,7 +225,7 @@ full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wo
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages, go install, and the README of examples/shop (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
 
-full-hosts: deps-full-hosts e2e-programs ## installation, an upgrade from 1.0.0 and failover on imitations of rented and home servers (root)
+full-hosts: deps-full-hosts e2e-programs ## installation, an interrupted upgrade and failover on imitations of rented and home servers (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts
 
 full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, commits at the size limit, and the cost of idle repositories (root)

@@ -19,6 +19,12 @@ func TestMovedDataRoot(t *testing.T) {
 	testMovedDataRoot(t, harness.SkepBinary(t))
 }
 
+// TestUpgradeMovedDataRoot moves a data root that an early release has written.
+func TestUpgradeMovedDataRoot(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	testMovedDataRoot(t, harness.ProgramAt(t, release016))
+}
+
 // testMovedDataRoot has a program write the data root, and this version open it at the new path.
 func testMovedDataRoot(t *testing.T, writer string) {
 	t.Helper()

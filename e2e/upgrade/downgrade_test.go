@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -13,58 +12,56 @@ import (
 // a manager and of a worker keep what was written after the upgrade.
 func TestReturnToPreUpgradeBackup(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	u := newUpgrade(t, harness.ProgramAt(t, level15Commit), 3, 1)
-	u.LoadImages(t)
+	s := newSwarm(t, harness.ProgramAt(t, harness.PreviousRelease), 3, 1)
+	s.LoadImages(t)
 	homes := map[string]string{"db": "m2", "files": "w1"}
 	for service, node := range homes {
-		u.CreateService(t, "m1", service, []string{"--mount", "source=" + service + ",target=/data", "--constraint", "node.hostname==" + node})
-		u.Docker(t, "m1", "service", "update", "-d", "--constraint-rm", "node.hostname=="+node, service)
+		s.CreateService(t, "m1", service, []string{"--mount", "source=" + service + ",target=/data", "--constraint", "node.hostname==" + node})
+		s.Docker(t, "m1", "service", "update", "-d", "--no-resolve-image", "--constraint-rm", "node.hostname=="+node, service)
 	}
-	nodes := []string{"w1", "m3", "m2", "m1"}
+	nodes := []string{"m3", "m2", "m1", "w1"}
+	managers := nodes[:3]
 	for _, node := range nodes {
-		u.upgradeNode(node)
+		s.restartWith(t, harness.SkepBinary(t), node)
+		s.WantManagers(t, 3, managers)
+		s.WantReady(t, "m1", node)
 	}
-	harness.Eventually(t, time.Minute, "the swarm stores what the old version cannot read", func() error {
-		_, err := u.Skep(t, "m1", "env", "set", "shop", "GREETING=hello")
-		return err
-	})
+	s.wantMigrated(t)
 	for service := range homes {
-		u.ExecInTask(t, "m1", service, "sh", "-c", "echo after the upgrade >/data/rows")
+		s.ExecInTask(t, "m1", service, "sh", "-c", "echo after the upgrade >/data/rows")
 	}
 
-	for _, node := range nodes[1:] {
-		u.wantSkep(node, "nodes leave --force --yes")
+	for _, node := range managers {
+		harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, node).Socket, "nodes", "leave", "--force", "--yes")
 	}
-	for _, node := range nodes {
-		u.stopFor(node, u.old)()
-	}
-	u.Refresh(t)
-	first := u.Node(t, "m1")
+	s.restartWith(t, s.old, nodes...)
+	first := s.Node(t, "m1")
 	dir := filepath.Join(first.Dir, "data", "backups")
 	made, err := filepath.Glob(filepath.Join(dir, "upgrade-*.backup"))
-	if err != nil || len(made) != 1 {
+	if err != nil || len(made) == 0 {
 		t.Fatalf("the backups are %q, %v", made, err)
 	}
-	harness.Run(t, u.old, "-H", "unix://"+first.Socket, "backup", "restore", "-i", filepath.Join(dir, "backup.key"),
-		"--advertise-addr", first.Addr, made[0])
+	newest := made[len(made)-1]
+	s.withOldClient(t, "backup restore -i "+filepath.Join(dir, "backup.key")+" --advertise-addr "+first.Addr+" "+newest)
+	token := s.Docker(t, "m1", "swarm", "join-token", "-q", "manager")
 	for _, node := range []string{"m2", "m3"} {
-		u.Docker(t, node, "swarm", "join", "--token", u.Docker(t, "m1", "swarm", "join-token", "-q", "manager"), first.Addr+":2377")
+		s.Docker(t, node, "swarm", "join", "--token", token, first.Addr+":2377")
 	}
-	u.WantManagers(t, 3, nodes[1:])
-	for _, node := range nodes {
-		u.WantReady(t, "m1", node)
-		u.stopFor(node, u.old)()
-		u.WantReady(t, "m1", node)
-	}
+	s.WantManagers(t, 3, managers)
 
 	for service, node := range homes {
+		s.WantReady(t, "m1", node)
+		s.WantRunning(t, "m1", service, 1, 2*time.Minute)
 		harness.Eventually(t, time.Minute, service+" runs on its data", func() error {
-			out, err := u.Exec(t, node, service, "cat", "/data/rows")
-			if err != nil || strings.TrimSpace(out) != "after the upgrade" {
+			out, err := s.Exec(t, node, service, "cat", "/data/rows")
+			if err != nil || out != "after the upgrade" {
 				return harness.Unexpected(out, err)
 			}
 			return nil
 		})
 	}
-	u.WantProblem(t, "m1", 2*time.Minute)
+	harness.Eventually(t, 2*time.Minute, "the old version finds no problem", func() error {
+		_, err := harness.Try(t, time.Minute, s.old, "-H", "unix://"+first.Socket, "status", "--check")
+		return err
+	})
 }

@@ -1,4 +1,4 @@
-// Package upgrade tests rolling upgrades from older versions, and moving a data root.
+// Package upgrade tests upgrades from earlier releases, which it builds from the git history, and moving a data root.
 package upgrade
 
 import (
