@@ -75,7 +75,7 @@ func (f *feed) poll(ctx context.Context, watches []*watch) (readings []reading, 
 		readings[i] = w.read(ctx, f.skep)
 		took[i] = time.Since(began)
 	})
-	for i := range watches {
+	for i := range readings {
 		f.succeeded, longest = f.succeeded && readings[i].err == nil, max(longest, took[i])
 	}
 	return readings, longest

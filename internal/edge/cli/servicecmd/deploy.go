@@ -159,7 +159,8 @@ promotion is due at least a minute before the timeout.`,
 	c.MarkFlagsMutuallyExclusive("plan", "wait")
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
-	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before hiding data, replacing the values of an env file, or omitting a file that an imported stack remembers")
+	c.Flags().BoolVar(&o.Accept, "accept", false,
+		"do not ask before hiding data, replacing the values of an env file, or omitting a file that an imported stack remembers")
 	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
 	c.Flags().BoolVar(&o.SkipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
 	addJobFlags(c, &o)
