@@ -10,14 +10,15 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
-	"encoding/binary"
 	"encoding/pem"
 	"fmt"
 	"io"
 	"math/big"
 	"slices"
 	"time"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -257,18 +258,7 @@ func NormalizePEM(data []byte) []byte {
 
 // plainLines converts text to UTF-8 and strips byte order marks, indentation and carriage returns.
 func plainLines(data []byte) []byte {
-	for mark, order := range map[string]binary.ByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
-		rest, ok := bytes.CutPrefix(data, []byte(mark))
-		if !ok {
-			continue
-		}
-		units := make([]uint16, len(rest)/2)
-		for i := range units {
-			units[i] = order.Uint16(rest[2*i:])
-		}
-		data = []byte(string(utf16.Decode(units)))
-		break
-	}
+	data, _, _ = transform.Bytes(unicode.BOMOverride(transform.Nop), data) // it replaces what it cannot decode
 	// Concatenated files may each begin with a byte order mark, or lack a final newline.
 	data = bytes.ReplaceAll(data, []byte("\ufeff"), nil)
 	data = bytes.ReplaceAll(data, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))

@@ -281,7 +281,6 @@ func TestEncodings(t *testing.T) {
 	}
 	for name, content := range map[string]string{
 		"mark": "\xef\xbb\xbf" + text, "little endian": "\xff\xfe" + wide(binary.LittleEndian), "big endian": "\xfe\xff" + wide(binary.BigEndian),
-		"little endian without mark": wide(binary.LittleEndian), "big endian without mark": wide(binary.BigEndian),
 	} {
 		file := filepath.Join(t.TempDir(), "compose.yaml")
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
@@ -344,7 +343,7 @@ func TestOtherFiles(t *testing.T) {
 	for _, name := range []string{"more.yaml", "base.yaml", "web.env", "labels"} {
 		for form, text := range map[string]string{
 			"UTF-16": utf16File(clean[name]), "mark": "\xef\xbb\xbf" + clean[name],
-			"CRLF": strings.ReplaceAll(clean[name], "\n", "\r\n"), "CR": strings.ReplaceAll(clean[name], "\n", "\r"),
+			"CRLF": strings.ReplaceAll(clean[name], "\n", "\r\n"),
 		} {
 			got, err := load(map[string]string{name: text})
 			if diff := cmp.Diff(want, got, sameAnywhere()); err != nil || diff != "" {
@@ -354,6 +353,10 @@ func TestOtherFiles(t *testing.T) {
 		if _, err := load(map[string]string{name: strings.ReplaceAll(clean[name], "ä", "\xe4")}); err == nil ||
 			!strings.Contains(err.Error(), name+": line 1 is not UTF-8") {
 			t.Errorf("%s in Latin-1: %v", name, err)
+		}
+		if _, err := load(map[string]string{name: "# a comment\r" + clean[name]}); err == nil ||
+			!strings.Contains(err.Error(), name+": line 1 ends with a carriage return") {
+			t.Errorf("%s with a lone CR: %v", name, err)
 		}
 	}
 	for name, text := range map[string]string{
@@ -412,7 +415,7 @@ func TestIncludedFiles(t *testing.T) {
 				}
 				return data
 			},
-			"CR": func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r")) },
+			"CRLF": func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r\n")) },
 		} {
 			if diff := cmp.Diff(want, load(change, name), sameAnywhere()); diff != "" {
 				t.Errorf("%s as %s:\n%s", name, form, diff)

@@ -29,7 +29,7 @@ func checkFile(name string, data []byte, dir string, seen map[string]bool) error
 			return nil
 		}
 		if err != nil {
-			return textfile.Invisible(name, data, err)
+			return textfile.Explain(name, data, err)
 		}
 		if n := deepest(&document, 0); n != nil {
 			return fmt.Errorf("%s: line %d is nested more than %d levels deep", name, n.Line, maxDepth)

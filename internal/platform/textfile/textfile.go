@@ -1,16 +1,17 @@
-// Package textfile reads user-edited text files in the encodings and line endings of all systems. It rejects input
-// that it cannot decode unambiguously, and reports the line and the remedy. It does not interpret the contents, is
-// stateless, and is safe for concurrent use.
+// Package textfile reads user-edited text files: UTF-8, or UTF-16 with a byte order mark. It rejects other input, and
+// reports the line and the remedy. It does not interpret the contents, is stateless, and is safe for concurrent use.
 package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"regexp"
 	"strconv"
-	"unicode/utf16"
+	"strings"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/skep-dev/skep/internal/core/spelling"
 )
@@ -18,74 +19,49 @@ import (
 // maxFile is far above the size of hand-written files.
 const maxFile = 16 << 20
 
-// Decode returns a text file as UTF-8 with LF line endings and no byte order mark. UTF-16 is converted; other
-// encodings cannot be identified reliably.
+// loneCR matches a carriage return that ends a line by itself. Most parsers would read all such lines as one.
+var loneCR = regexp.MustCompile(`\r[^\r\n]`)
+
+// Decode returns a text file as UTF-8 without a byte order mark. Its lines end with LF or CRLF.
 func Decode(name string, data []byte) ([]byte, error) {
 	if len(data) > maxFile {
 		return nil, fmt.Errorf("%s has %d MB, but such a file may have at most %d", name, len(data)>>20, maxFile>>20)
 	}
-	if order, rest := wide(data); order != nil {
-		data = fromUTF16(rest, order)
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	if err != nil {
+		return nil, fmt.Errorf("decode %s: %w", name, err)
 	}
-	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
-	if !bytes.Contains(data, []byte("\n")) {
-		data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
-	}
-	if utf8.Valid(data) {
-		return joinHalves(data), nil
-	}
-	line := 1
-	for text := range bytes.Lines(data) {
-		if !utf8.Valid(text) {
-			break
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		fault := faultOf(line)
+		if fault != "" {
+			return nil, fmt.Errorf("%s: line %d %s", name, number, fault)
 		}
-		line++
 	}
-	return nil, fmt.Errorf("%s: line %d is not UTF-8, perhaps it uses a Windows or Latin code page: save the file as UTF-8", name, line)
+	return text, nil
 }
 
-// halves matches a JSON-escaped UTF-16 surrogate pair, such as an emoji.
-var halves = regexp.MustCompile(`(?i)\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})`)
-
-// joinHalves replaces escaped surrogate pairs in JSON text with their characters, since YAML parsers reject them.
-func joinHalves(data []byte) []byte {
-	if !bytes.HasPrefix(bytes.TrimLeft(data, " \t\r\n"), []byte("{")) {
-		return data
-	}
-	return halves.ReplaceAllFunc(data, func(both []byte) []byte {
-		high, _ := strconv.ParseUint(string(both[2:6]), 16, 16) // hexadecimal digits
-		low, _ := strconv.ParseUint(string(both[8:]), 16, 16)
-		return utf8.AppendRune(nil, utf16.DecodeRune(rune(high), rune(low)))
-	})
-}
-
-// wide returns the byte order of UTF-16 text and strips its byte order mark. The order is nil for other text.
-func wide(data []byte) (binary.ByteOrder, []byte) {
+// faultOf says why a decoded line is unreadable and what to do, or returns "".
+func faultOf(line []byte) string {
 	switch {
-	case bytes.HasPrefix(data, []byte{0xff, 0xfe}):
-		return binary.LittleEndian, data[2:]
-	case bytes.HasPrefix(data, []byte{0xfe, 0xff}):
-		return binary.BigEndian, data[2:]
-	case len(data) > 1 && data[0] != 0 && data[1] == 0: // UTF-8 text has no zero bytes
-		return binary.LittleEndian, data
-	case len(data) > 1 && data[0] == 0 && data[1] != 0:
-		return binary.BigEndian, data
+	case bytes.IndexByte(line, 0) >= 0:
+		return "has NUL bytes, perhaps it is UTF-16 without a byte order mark: save the file as UTF-8"
+	case !utf8.Valid(line):
+		return "is not UTF-8, perhaps it uses a Windows or Latin code page: save the file as UTF-8"
+	case loneCR.Match(line):
+		return "ends with a carriage return alone: save the file with LF or CRLF line endings"
 	}
-	return nil, nil
+	return ""
 }
 
-func fromUTF16(data []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	return []byte(string(utf16.Decode(units)))
-}
-
-// Invisible attributes a YAML parser error to a tab or a no-break space, which users cannot see, in the last line
-// that the error names or in the line before. It returns nil if there is none; the parser's own error applies
+// Explain attributes a YAML parser error to a cause that users can hardly see, such as a tab or a no-break space, in the
+// last line that the error names or in the line before. It returns nil if there is none; the parser's own error applies
 // then.
-func Invisible(name string, data []byte, err error) error {
+func Explain(name string, data []byte, err error) error {
+	if strings.Contains(err.Error(), "invalid Unicode character escape code") {
+		return fmt.Errorf(`%s: %w: if it is JSON's pair of \u escapes for a character such as an emoji, write the character itself`, name, err)
+	}
 	found := regexp.MustCompile(`line (\d+)`).FindAllStringSubmatch(err.Error(), -1)
 	if len(found) == 0 {
 		return nil

@@ -26,7 +26,7 @@ func YAML(name string, text []byte) (*yaml.Node, error) {
 		}
 	}
 	if err != nil {
-		if found := Invisible(name, text, err); found != nil {
+		if found := Explain(name, text, err); found != nil {
 			return nil, found
 		}
 		return nil, fmt.Errorf("%s: this is neither YAML nor JSON: %s. Put a value in quotes that begins with one of * & "+
