@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // pullRequestTarget is an event of GitHub that forks start, and whose tokens have the claims of the base repository.
@@ -152,13 +153,13 @@ func (c Claims) checkJob(u *skepv1.User) error {
 // quoteArgument quotes text for an admin to copy into a shell, which must not expand the name of a branch. Only
 // characters that are not printable are lost.
 func quoteArgument(text string) string {
-	printable := strings.Map(func(r rune) rune {
+	text = strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return unicode.ReplacementChar
 	}, text)
-	return "'" + strings.ReplaceAll(printable, "'", `'\''`) + "'"
+	return printable.Command(text)
 }
 
 func denyf(format string, args ...any) error { return model.Errorf(model.Denied, format, args...) }

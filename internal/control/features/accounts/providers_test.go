@@ -207,7 +207,7 @@ func TestJobsOfForgejo(t *testing.T) {
 		{"by-subject", forgejo.With(claims{"sub": "repo:other/shop"}), "claim sub is"},
 		{"by-subject", forgejo.With(claims{"event_name": "pull_request_target"}), "forks start them"},
 		{"by-subject", forgejo.With(claims{"event_name": "issue_comment"}), "outsiders can cause"},
-		{"by-run", forgejo, "the claim 'sub=" + subject + "'"},
+		{"by-run", forgejo, "the claim sub=" + subject},
 		{"by-run", forgejo.With(claims{"sub": subject + subject + "/ü $x's\n"}), "'sub=" + subject + subject + "/ü $x'\\''s\ufffd'"},
 		{"by-subject", gitHub, "require the claim repository_id"},
 		{"by-subject", gitHub.With(claims{"repository_id": nil}), "require the claim repository_id"},

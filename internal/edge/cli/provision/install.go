@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -61,7 +62,7 @@ func installCommand(version string, flags ...string) string {
 	if version != "" {
 		flags = append(flags, "--version", version)
 	}
-	return "sh install.sh " + sshconn.Quote(append(flags, ".")...)
+	return "sh install.sh " + printable.Command(append(flags, ".")...)
 }
 
 // Stage puts the files of a release on the host that an installation needs.
@@ -104,7 +105,7 @@ func (h Host) transfer(ctx context.Context, from, name string) error {
 	if isURL(from) {
 		const download = "if command -v curl >/dev/null; then curl -fsSL %s; else wget -nv -O- %[1]s; fi >%s"
 		url := strings.TrimSuffix(from, "/") + "/" + name
-		if _, err := h.must(ctx, fmt.Sprintf(download, sshconn.Quote(url), sshconn.Quote(name))); err != nil {
+		if _, err := h.must(ctx, fmt.Sprintf(download, printable.Command(url), printable.Command(name))); err != nil {
 			return fmt.Errorf("download %s: %w", name, err)
 		}
 		return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/engineversion"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -97,7 +98,7 @@ func (h Host) Check(ctx context.Context) (firewall bool, _ error) {
 // Up runs `skep up`, with a token on its standard input.
 func (h Host) Up(ctx context.Context, token string, args []string) error {
 	h.printf("running `skep up` on the server; the commands that it suggests are for the server too")
-	err := h.Shell.Run(ctx, "cd /; echo "+sshconn.Quote(token)+" | skep up "+sshconn.Quote(args...), h.Out)
+	err := h.Shell.Run(ctx, "cd /; echo "+printable.Command(token)+" | skep up "+printable.Command(args...), h.Out)
 	if errors.Is(err, sshconn.ErrFailed) {
 		return errors.New("`skep up` failed on the server: remove the cause, and repeat this command. Flags after -- are passed to `skep up`")
 	}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -50,7 +51,7 @@ func (h Host) listedPackage(ctx context.Context, from string) (string, error) {
 	if err := h.transferScript(ctx, from); err != nil {
 		return "", err
 	}
-	line, err := h.must(ctx, "sh -c "+sshconn.Quote(findPackage))
+	line, err := h.must(ctx, "sh -c "+printable.Command(findPackage))
 	return line[strings.LastIndexAny(line, " *")+1:], err
 }
 
@@ -94,7 +95,7 @@ func (h Host) Upgrade(ctx context.Context, version, unlockKey string) error {
 // uninterrupted runs a command that restarts the daemon, to its end even if the client disconnects. It unlocks the daemon
 // meanwhile: under systemd the restart waits for that, and the managers would replace the node's tasks.
 func (h Host) uninterrupted(ctx context.Context, command, unlockKey string) error {
-	line := fmt.Sprintf("flock -o %s sh -c %s >log 2>&1; code=$?; ", upgradeLock, sshconn.Quote(command))
+	line := fmt.Sprintf("flock -o %s sh -c %s >log 2>&1; code=$?; ", upgradeLock, printable.Command(command))
 	if unlockKey != "" {
 		unlock := unlockCommand(unlockKey) + " >/dev/null 2>&1"
 		line = fmt.Sprintf(": >busy; { while [ -e busy ]; do sleep 1; %s; done; } & %s rm busy; wait; ", unlock, line)
@@ -110,5 +111,5 @@ func (h Host) Unlock(ctx context.Context, key string) error {
 }
 
 func unlockCommand(key string) string {
-	return "echo " + sshconn.Quote(key) + " | timeout 60 skep unlock"
+	return "echo " + printable.Command(key) + " | timeout 60 skep unlock"
 }

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // commandLoop runs each line of its input, and then prints $0 and the exit code. It removes its directory at the end.
@@ -58,7 +60,7 @@ func (s *Shell) Output(ctx context.Context, line string) (string, error) {
 func (s *Shell) Upload(ctx context.Context, name string, data []byte) error {
 	var out strings.Builder
 	// The rest of the data must not become commands if the disk is full.
-	line := fmt.Sprintf("head -c %d | { cat >%s || { cat >/dev/null; exit 1; }; }", len(data), Quote(name))
+	line := fmt.Sprintf("head -c %d | { cat >%s || { cat >/dev/null; exit 1; }; }", len(data), printable.Command(name))
 	if err := s.run(ctx, line, bytes.NewReader(data), &out); err != nil {
 		return fmt.Errorf("upload %s: %w: %s", name, err, strings.TrimSpace(out.String()))
 	}
@@ -82,13 +84,4 @@ func (s *Shell) run(ctx context.Context, line string, in io.Reader, out io.Write
 		}
 	}
 	return cmp.Or[error](ctx.Err(), &LoginError{s.server.URL(), s.process.lastWords()})
-}
-
-// Quote returns words as a command line.
-func Quote(words ...string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-	}
-	return strings.Join(quoted, " ")
 }

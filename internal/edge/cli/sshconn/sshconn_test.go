@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -139,7 +140,7 @@ func TestShell(t *testing.T) {
 		t.Errorf("an upload to a missing directory: %v", err)
 	}
 	must(0, s.Upload(t.Context(), name, []byte(data)))
-	if got := must(s.Output(t.Context(), "cat - "+sshconn.Quote(name))); got != data {
+	if got := must(s.Output(t.Context(), "cat - "+printable.Command(name))); got != data {
 		t.Errorf("the file has %d bytes, want %d", len(got), len(data))
 	}
 	dir := must(s.Output(t.Context(), "pwd"))
