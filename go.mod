@@ -13,6 +13,7 @@ require (
 require (
 	filippo.io/age v1.4.0
 	github.com/Graylog2/go-gelf v0.0.0-20191017102106-1550ee647df0
+	github.com/agnivade/levenshtein v1.2.2
 	github.com/chromedp/cdproto v0.161.4
 	github.com/chromedp/chromedp v0.24.8
 	github.com/container-storage-interface/spec v1.14.0
