@@ -2,20 +2,19 @@
 // It has no state, and leaves errors and cancellation to the calls.
 package parallel
 
-import "sync"
+import "golang.org/x/sync/errgroup"
 
 // ForEach calls do for each item, at most limit at once, and waits for all calls. A limit below 2 keeps their order.
 func ForEach[T any](limit int, list []T, do func(i int, item T)) {
-	var all sync.WaitGroup
-	slots := make(chan struct{}, max(1, limit))
+	var all errgroup.Group
+	all.SetLimit(max(1, limit))
 	for i, item := range list {
-		slots <- struct{}{}
-		all.Go(func() {
-			defer func() { <-slots }()
+		all.Go(func() error {
 			do(i, item)
+			return nil
 		})
 	}
-	all.Wait()
+	_ = all.Wait() // no call returns an error
 }
 
 // Do is ForEach for a list of functions.
