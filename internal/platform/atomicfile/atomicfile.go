@@ -8,39 +8,41 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+
+	"github.com/moby/sys/atomicwriter"
 )
 
-// Write replaces the file at path with data, and returns when the change is durable.
+// Write replaces the file at path with data, and returns when the change is durable. It refuses to replace anything but a
+// regular file.
 func Write(path string, data []byte, mode os.FileMode) error { return WriteParts(path, mode, data) }
 
-// WriteParts is Write for data in several slices.
+// WriteParts is Write for data in one or more slices.
 func WriteParts(path string, mode os.FileMode, parts ...[]byte) error {
-	if err := write(path, mode, true, parts); err != nil {
-		return err
+	w, err := atomicwriter.New(path, mode)
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	for _, data := range parts {
+		if err == nil {
+			_, err = w.Write(data)
+		}
+	}
+	err = errors.Join(err, w.Close()) // which keeps the old file after a failed write
+	if err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return SyncDir(filepath.Dir(path))
 }
 
 // WriteNoSync is Write without the wait for the disk. After a power loss the file may be old, empty or missing.
 func WriteNoSync(path string, data []byte, mode os.FileMode) error {
-	return write(path, mode, false, [][]byte{data})
-}
-
-func write(path string, mode os.FileMode, sync bool, parts [][]byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	err = f.Chmod(mode)
-	for _, data := range parts {
-		if err == nil {
-			_, err = f.Write(data)
-		}
-	}
-	if err == nil && sync {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
+	_, err = f.Write(data)
+	err = errors.Join(err, f.Chmod(mode), f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func (s *Store) Prepare() error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fmt.Errorf("open certificates: %w", err)
 	}
-	stale, err := filepath.Glob(s.path("." + keyFile + ".*"))
+	stale, err := filepath.Glob(s.path(".*" + keyFile + "*"))
 	if err != nil {
 		return fmt.Errorf("open certificates: %w", err)
 	}

@@ -456,3 +456,18 @@ func TestTaskKeys(t *testing.T) {
 		t.Error("demotion lost the task key")
 	}
 }
+
+func TestPrepareRemovesTemporaryKeys(t *testing.T) {
+	s := &Store{dir: t.TempDir()}
+	for _, name := range []string{keyFile, "." + keyFile + ".123", ".tmp-" + keyFile + "123"} {
+		if err := os.WriteFile(s.path(name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Prepare(); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := os.ReadDir(s.dir); err != nil || len(left) != 1 || left[0].Name() != keyFile {
+		t.Errorf("got %v, %v", left, err)
+	}
+}
