@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // This file is the client's side of a deployment that the leader runs.
@@ -88,10 +89,8 @@ func (f *follower) follow(ctx context.Context) error {
 			return fmt.Errorf("follow the deployment of stack %s: %w\nit continues if the swarm has a leader: deploy again to join it",
 				f.stack.Name, err)
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pollInterval):
+		if err := backoff.Sleep(ctx, pollInterval); err != nil {
+			return err
 		}
 	}
 	if text := f.record.GetError(); text != "" {
@@ -154,11 +153,9 @@ func (f *follower) interrupted(ctx context.Context) string {
 		if err == nil {
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, pollInterval) != nil {
 			return fmt.Sprintf("the deployment was not canceled, and may continue: %s\n"+
 				"to stop it, deploy other files or run `skep rollback %s`, on any manager", oneLine(err.Error()), f.stack.Name)
-		case <-time.After(pollInterval):
 		}
 	}
 	if resp, err := f.skep.Deployment(ctx, &skepv1.GetDeploymentRequest{Stack: f.stack.Name, Id: f.request.GetId()}); err == nil {

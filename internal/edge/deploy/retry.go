@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // IsConflict reports whether a write has failed because its object had changed since it was read.
@@ -20,10 +21,8 @@ func RetryConflict(ctx context.Context, f func() error) error {
 		if attempt == 10 || !IsConflict(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, time.Duration(attempt+1)*20*time.Millisecond) != nil {
 			return err
-		case <-time.After(time.Duration(attempt+1) * 20 * time.Millisecond):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // topInterval is the refresh interval. Nodes sample every ten seconds, unsynchronized.
@@ -82,7 +83,7 @@ func top(ctx context.Context, a *cmdutil.App, query skepclient.LoadOptions, orde
 		answer, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).Load, query))
 		if err != nil && ctx.Err() == nil && len(lines) > 0 { // managers change
 			screen.Show(append(slices.Clone(lines), "These statistics are stale: "+strings.ReplaceAll(err.Error(), "\n", " ")))
-			if err := pause(ctx); err != nil {
+			if err := backoff.Sleep(ctx, topInterval); err != nil {
 				return err
 			}
 			continue
@@ -108,19 +109,9 @@ func top(ctx context.Context, a *cmdutil.App, query skepclient.LoadOptions, orde
 			lines = append(lines[:room], fmt.Sprintf("… and %d more lines: --no-stream prints all", len(lines)-room))
 		}
 		screen.Show(lines)
-		if err := pause(ctx); err != nil {
+		if err := backoff.Sleep(ctx, topInterval); err != nil {
 			return err
 		}
-	}
-}
-
-// pause waits until the tables are to be read again.
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(topInterval):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

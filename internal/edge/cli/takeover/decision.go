@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // A decision is the decision about one service of the source.
@@ -324,7 +325,7 @@ func (m *Move) awaitTask(ctx context.Context, service string) error {
 		if len(tasks.Items) > 0 {
 			return nil
 		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := backoff.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

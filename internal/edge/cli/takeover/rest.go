@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 const (
@@ -105,15 +106,6 @@ func change(ctx context.Context, api *client.Client, id string, f func(*swarm.Se
 	})
 }
 
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}
-
 // awaitEnd waits until no task of these services is running. Tasks on nodes that are down are ignored, because
 // their state is unknown.
 func awaitEnd(ctx context.Context, api *client.Client, services map[string]string) error {
@@ -139,7 +131,7 @@ func awaitEnd(ctx context.Context, api *client.Client, services map[string]strin
 		if len(left) == 0 {
 			return nil
 		}
-		if err := pause(ctx, 200*time.Millisecond); err != nil {
+		if err := backoff.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return fmt.Errorf("wait until the tasks of %s have stopped: %w", strings.Join(slices.Sorted(maps.Keys(left)), ", "), err)
 		}
 	}
