@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // scheduled is the verb of a job with a schedule. No wait includes its runs.
@@ -48,17 +49,10 @@ func (p Progress) String() string {
 	case p.Verb == scheduled:
 		return p.Name + ": " + scheduled
 	case p.Old > 0:
-		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.Name, p.Running, p.Want, plural(p.Old, "old task"))
+		s = fmt.Sprintf("%s: %d/%d updated, %s running", p.Name, p.Running, p.Want, phrase.Plural(p.Old, "old task"))
 	}
 	if p.State != "" {
 		s += " (" + p.State + ")"
 	}
 	return s
-}
-
-func plural(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return fmt.Sprint(n, " ", thing)
 }

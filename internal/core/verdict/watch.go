@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -125,7 +126,7 @@ func (j *judgment) stayedUp() bool {
 func (j *judgment) finish(isReached bool) Verdict {
 	switch stopping := int(j.Last.GetStopping()); {
 	case stopping > 0:
-		j.Progress.State = "stopping " + plural(stopping, "task")
+		j.Progress.State = "stopping " + phrase.Plural(stopping, "task")
 		return Verdict{}
 	case !isReached:
 		j.Progress.State = "staying up"

@@ -8,6 +8,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // Build describes how to build the image of a service.
@@ -71,6 +73,6 @@ func (s *Stack) noteUnbuilt() {
 		}
 	}
 	if len(paths) > 0 {
-		s.Notes = append(s.Notes, some(paths)+": not built, because the service names an image: add --build to build it")
+		s.Notes = append(s.Notes, phrase.First(maxListed, paths)+": not built, because the service names an image: add --build to build it")
 	}
 }

@@ -104,14 +104,8 @@ func notes(found []finding) []string {
 	return out
 }
 
-// some shortens a list of places for one line.
-func some(paths []string) string {
-	const most = 3
-	if len(paths) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(paths[:most], ", "), len(paths)-most)
-	}
-	return strings.Join(paths, ", ")
-}
+// maxListed bounds the places or variables that one note names.
+const maxListed = 3
 
 // isZero reports whether a value is equivalent to unset.
 func isZero(value any) bool {

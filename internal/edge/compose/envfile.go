@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
@@ -116,7 +117,7 @@ func readOtherwise(services any, values types.Mapping) []finding {
 			if keys := differing(path, earlier, values.Resolve); len(keys) > 0 {
 				out = append(out, finding{path: fmt.Sprintf("services.%s.env_file[%d]", name, i), said: fmt.Sprintf(
 					"`docker stack deploy` gives other values to %s, as it takes quotes, # and $ literally; with `format: raw` beside the path, "+
-						"`skep deploy` does, too", some(keys))})
+						"`skep deploy` does, too", phrase.First(maxListed, keys))})
 			}
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/template"
+
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // This file replaces the parser's warnings and errors about an env file, which quote parts of values.
@@ -30,7 +32,7 @@ func unsetNote(file string, unsetNames []string, parse parseFunc, lookup lookupF
 	})
 	subject := "a value"
 	if len(values) > 0 {
-		subject = "the value of " + some(slices.Sorted(maps.Keys(values)))
+		subject = "the value of " + phrase.First(maxListed, slices.Sorted(maps.Keys(values)))
 	}
 	return fmt.Sprintf("env file %s: %s refers to an unset variable, which is replaced with an empty string: "+
 		"set that variable, or put the value in single quotes to keep its $", file, subject)

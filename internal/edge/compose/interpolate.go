@@ -15,6 +15,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus" //nolint:depguard // the loader logs with it
 	"go.yaml.in/yaml/v4"
+
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // hash matches the prefix of a password hash from crypt, bcrypt, htpasswd or argon2.
@@ -150,11 +152,12 @@ func (m missing) notes(l *listener, p *types.Project) []string {
 		switch {
 		case len(places) == 0:
 		case name == "":
-			out = append(out, some(places)+": this looks like a password hash, part of which was interpolated as an unset variable: "+
+			out = append(out, phrase.First(maxListed, places)+
+				": this looks like a password hash, part of which was interpolated as an unset variable: "+
 				"write each $ as $$")
 		default:
 			out = append(out, fmt.Sprintf("%s: the variable %s is not set, so it is replaced with an empty string: set it, "+
-				"or write $$%s if you mean a dollar sign", some(places), name, name))
+				"or write $$%s if you mean a dollar sign", phrase.First(maxListed, places), name, name))
 		}
 	}
 	for _, line := range l.lines {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/variables"
 )
 
@@ -65,10 +66,12 @@ func (s *source) storedNotes(t *trace) (notes []string) {
 		}
 	}
 	if len(replacing) > 0 {
-		notes = append(notes, ".env: the swarm stores other values for "+some(replacing)+", which replace these: see `skep env ls`")
+		notes = append(notes, ".env: the swarm stores other values for "+phrase.First(maxListed, replacing)+
+			", which replace these: see `skep env ls`")
 	}
 	if len(replaced) > 0 {
-		notes = append(notes, "where the files refer to "+some(replaced)+", your environment or --env-file overrides the stored value")
+		notes = append(notes, "where the files refer to "+phrase.First(maxListed, replaced)+
+			", your environment or --env-file overrides the stored value")
 	}
 	return notes
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -117,11 +118,11 @@ func (e *environments) withholdSecrets() {
 		}
 		if len(withheld) > 0 {
 			one.warn(warning.VariableWithheld, "service %s does not get %s, which would show the stored value of a secret: "+
-				"if the service needs it, %s", one.name, some(withheld), labelAdvice(withheld))
+				"if the service needs it, %s", one.name, phrase.First(maxListed, withheld), labelAdvice(withheld))
 		}
 		if len(exposed) > 0 {
 			one.warn(warning.VariableExposed, "service %s has the value of a secret in the plain variable %s, which viewers can read: "+
-				"%s", one.name, some(exposed), labelAdvice(exposed))
+				"%s", one.name, phrase.First(maxListed, exposed), labelAdvice(exposed))
 		}
 	}
 }

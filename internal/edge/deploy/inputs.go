@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/imported"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -161,12 +162,12 @@ func (c inputComparison) envFileDifferences() (list []string) {
 	omitted := c.omitted(had, imported.EnvFiles(c.now))
 	for _, file := range c.had.GetEnvFiles() {
 		if names := c.unsupplied(file); len(names) > 0 && slices.Contains(omitted, file.GetPath()) {
-			list = append(list, fmt.Sprintf("omits the env file %s (`skep env set` can store %s in its place)", file.GetPath(), few(names)))
+			list = append(list, fmt.Sprintf("omits the env file %s (`skep env set` can store %s in its place)", file.GetPath(), phrase.Few(names)))
 		}
 	}
 	for _, file := range c.now.GetEnvFiles() {
 		if names := c.unsupplied(file); len(names) > 0 && len(had) > 0 && c.in.FoundEnvFiles && c.isNew(had, file.GetPath()) {
-			list = append(list, fmt.Sprintf("takes %s from %s by default", few(names), file.GetPath()))
+			list = append(list, fmt.Sprintf("takes %s from %s by default", phrase.Few(names), file.GetPath()))
 		}
 	}
 	return list
@@ -205,13 +206,4 @@ func (c inputComparison) next(differs bool) *skepv1.ImportedProject {
 		}
 	}
 	return next
-}
-
-// few lists the first of some names.
-func few(names []string) string {
-	const limit = 3
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

@@ -1,11 +1,11 @@
 package deploy
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // This file says why an update restarts a service. It names settings, and never their values.
@@ -36,10 +36,8 @@ func restartReason(step *skepv1.PlannedStep, isBuilt bool) string {
 	if i := slices.IndexFunc(step.GetChanges(), isImageChange); i >= 0 {
 		causes = append(causes, imageCause(step.GetChanges()[i], isBuilt))
 	}
-	if names := changedSettings(step); len(names) > maxNamedSettings {
-		causes = append(causes, fmt.Sprintf("%s and %d more changed", strings.Join(names[:maxNamedSettings], ", "), len(names)-maxNamedSettings))
-	} else if len(names) > 0 {
-		causes = append(causes, strings.Join(names, ", ")+" changed")
+	if names := changedSettings(step); len(names) > 0 {
+		causes = append(causes, phrase.First(maxNamedSettings, names)+" changed")
 	}
 	if len(causes) == 0 {
 		return verb + ": its tasks have an earlier definition"

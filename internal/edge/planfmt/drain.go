@@ -6,6 +6,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // DrainAction describes what a drain does with the tasks of one service, and why that needs --force, if it does.
@@ -18,7 +19,7 @@ func DrainAction(m skepclient.NodeMove) (action, blocker string) {
 	case m.Pinned != "":
 		return "cannot move", m.Pinned
 	case m.Wait > 0:
-		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s%s", Plural(m.Wait, "task"), m.Why, volumeHint(m))
+		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s%s", phrase.Plural(m.Wait, "task"), m.Why, volumeHint(m))
 	case m.Blocked != "":
 		return "cannot move", m.Blocked
 	case m.Data:

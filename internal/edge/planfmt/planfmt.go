@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/overlap"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
@@ -73,7 +74,7 @@ func Text(plan *skepv1.StackPlan) string {
 		}
 	}
 	if same > 0 {
-		texts = append(texts, Plural(same, "object")+" unchanged")
+		texts = append(texts, phrase.Plural(same, "object")+" unchanged")
 	}
 	return strings.Join(texts, "\n")
 }
@@ -82,7 +83,7 @@ func Text(plan *skepv1.StackPlan) string {
 func Unplaced(s *skepv1.PlannedStep) []string {
 	var lines []string
 	for _, r := range s.GetRefusals() {
-		lines = append(lines, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), strings.Join(FirstFew(r.GetNodeNames()), ", ")))
+		lines = append(lines, fmt.Sprintf("no node would run it: %s (%s)", r.GetReason(), phrase.Few(r.GetNodeNames())))
 		lines = append(lines, Shortages(r)...)
 	}
 	if len(lines) > 0 && s.GetReplaced() > 0 {
@@ -99,14 +100,6 @@ func ShortDigests(text string) string {
 // Refused reports whether the swarm refuses a part of a plan. Then nothing of it is done.
 func Refused(plan *skepv1.StackPlan) bool {
 	return slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetAction() == specdiff.PlanRefuse })
-}
-
-// FirstFew shortens a list of names for one line.
-func FirstFew(names []string) []string {
-	if len(names) <= 5 {
-		return names
-	}
-	return append(slices.Clone(names[:4]), fmt.Sprintf("%d more", len(names)-4))
 }
 
 // tasks says what happens to the tasks of a service.
@@ -184,15 +177,15 @@ func Shortages(r *skepv1.Refusal) []string {
 			}
 			nodes = append(nodes, name)
 		}
-		few := FirstFew(nodes)
 		if port {
-			lines = append(lines, fmt.Sprintf("%s is taken: %s", what, strings.Join(few, ", ")))
+			lines = append(lines, fmt.Sprintf("%s is taken: %s", what, phrase.Few(nodes)))
 			continue
 		}
-		if len(few) < len(nodes) {
-			few[len(few)-1] = fmt.Sprintf("no more than that on %d other nodes", len(nodes)-len(few)+1)
+		const named = 4
+		if others := len(nodes) - named; others > 1 {
+			nodes = append(nodes[:named], fmt.Sprintf("no more than that on %d other nodes", others))
 		}
-		lines = append(lines, fmt.Sprintf("needs %s %s; free: %s", amount(what, list[0].GetWanted()), what, strings.Join(few, ", ")))
+		lines = append(lines, fmt.Sprintf("needs %s %s; free: %s", amount(what, list[0].GetWanted()), what, strings.Join(nodes, ", ")))
 	}
 	return lines
 }
@@ -207,12 +200,4 @@ func amount(what string, n int64) string {
 	default:
 		return strconv.FormatInt(n, 10)
 	}
-}
-
-// Plural returns "1 thing" or "n things".
-func Plural(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }

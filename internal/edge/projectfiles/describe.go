@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // Conversion tells the user what a source becomes.
@@ -26,16 +26,16 @@ func (p *Plan) describe(s *source) string {
 	case s.kind == asCopies:
 		return p.describeCopies(s) + ", read-only"
 	case s.kind == asScratch:
-		return "scratch with " + planfmt.Plural(s.local.files(), "file") + ", whose changes are discarded with each task"
+		return "scratch with " + phrase.Plural(s.local.files(), "file") + ", whose changes are discarded with each task"
 	case s.kind == asSubpath:
 		return below(s.top, s.path) + " in volume " + volume
 	case p.state.exists(volume):
 		return "volume " + volume + ", which keeps its data"
 	case s.local.files() > 0 && s.declared():
-		return fmt.Sprintf("volume %s, new, filled once with %s", volume, planfmt.Plural(s.local.files(), "file"))
+		return fmt.Sprintf("volume %s, new, filled once with %s", volume, phrase.Plural(s.local.files(), "file"))
 	case s.local.files() > 0:
 		return fmt.Sprintf("volume %s, new, filled once with %s (if the program only reads them, add :ro to deploy later changes too)",
-			volume, planfmt.Plural(s.local.files(), "file"))
+			volume, phrase.Plural(s.local.files(), "file"))
 	}
 	return "volume " + volume + ", new and empty"
 }
@@ -55,7 +55,7 @@ func (p *Plan) describeCopies(s *source) string {
 		case len(list) > 0 && s.local.isFile():
 			return kind + " " + list[0]
 		case len(list) > 0:
-			parts = append(parts, planfmt.Plural(len(list), kind))
+			parts = append(parts, phrase.Plural(len(list), kind))
 		}
 	}
 	if len(parts) == 0 {

@@ -3,12 +3,12 @@ package projectfiles
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 const (
@@ -56,13 +56,9 @@ func quoted(path string) string {
 
 // few lists the first of some paths.
 func few(paths []string) string {
-	const limit = 10
 	var shown []string
-	for _, path := range paths[:min(len(paths), limit)] {
+	for _, path := range paths {
 		shown = append(shown, Shown(path))
 	}
-	if len(paths) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), len(paths)-limit)
-	}
-	return strings.Join(shown, ", ")
+	return phrase.Few(shown)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // This file shows the records of deployments: the list on a stack's page, and the page of each.
@@ -273,7 +273,7 @@ func warningsNotice(d *skepv1.DeploymentSummary) []notice {
 	if d.GetWarningCount() == 0 {
 		return nil
 	}
-	n := notice{State: Warning, Title: planfmt.Plural(int(d.GetWarningCount()), "warning")}
+	n := notice{State: Warning, Title: phrase.Plural(int(d.GetWarningCount()), "warning")}
 	for _, w := range d.GetWarnings() {
 		n.Lines = append(n.Lines, prose(capitalized(w)))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -49,7 +50,7 @@ func planDrain(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	blocked := false
 	for _, m := range moves {
 		action, blocker := planfmt.DrainAction(m)
-		line := planfmt.Line{Text: m.Service + ", " + planfmt.Plural(m.Leave, "task") + ": " + action}
+		line := planfmt.Line{Text: m.Service + ", " + phrase.Plural(m.Leave, "task") + ": " + action}
 		if blocker != "" {
 			line.More, blocked = []string{blocker}, true
 		}

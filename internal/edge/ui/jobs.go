@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/runs"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // jobsPage lists the jobs, and the services that have run to completion like one.
@@ -41,7 +41,7 @@ func jobsPage(v *view) []section {
 		if record.GetPaused() {
 			next = tag("paused")
 		}
-		last := cell{text(planfmt.Plural(int(o.GetCompleted()), "task") + " completed")}
+		last := cell{text(phrase.Plural(int(o.GetCompleted()), "task") + " completed")}
 		if run := runs.Newest(record); run != nil {
 			last = append(prose(capitalized(runs.Describe(run))), detail(whenStamp(run.GetStarted())))
 			if run.GetState() == runs.Running {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -21,7 +22,7 @@ import (
 // This file removes or keeps the services of a git stack that are not in its files.
 
 func (v *view) removeLeftButton(stack string, names []string) span {
-	label := "Remove " + planfmt.Plural(len(names), "service")
+	label := "Remove " + phrase.Plural(len(names), "service")
 	if len(names) == 1 {
 		label = "Remove " + names[0]
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // failedProbe is a path from a node to another that loses probes.
@@ -95,7 +95,7 @@ func (v *view) probeBadge(n *api.Network, driver string, nodes []string, probes 
 	probing := slices.DeleteFunc(nodes, func(id string) bool { return !health.AnswersProbes(v.s.Node(id)) })
 	switch {
 	case failed > 0:
-		return badge(state, planfmt.Plural(failed, "path")+" failing")
+		return badge(state, phrase.Plural(failed, "path")+" failing")
 	case driver != "overlay":
 		return none()
 	case len(probing) < 2:

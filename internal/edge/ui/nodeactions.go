@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/devdir"
@@ -97,7 +98,7 @@ func stranded(moves []skepclient.NodeMove) string {
 	if len(services) == 0 {
 		return ""
 	}
-	return "No other node can take the tasks of " + strings.Join(planfmt.FirstFew(services), ", ") + "."
+	return "No other node can take the tasks of " + phrase.Few(services) + "."
 }
 
 // planRemoveNode removes a node that is down from the swarm.
@@ -259,7 +260,7 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 		return p, model.Errorf(model.Invalid, "%q is not a number of hours", hours)
 	}
 	p.Lines = []planfmt.Line{
-		{Text: fmt.Sprintf("a join token admits %s as %s for %s", planfmt.Plural(int(n), "node"), role, planfmt.Plural(int(life), "hour"))},
+		{Text: fmt.Sprintf("a join token admits %s as %s for %s", phrase.Plural(int(n), "node"), role, phrase.Plural(int(life), "hour"))},
 	}
 	p.Command = fmt.Sprintf("skep token create --role %s --uses %d --ttl %dh", role, n, life)
 	p.Seen = p.Command

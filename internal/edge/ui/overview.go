@@ -7,8 +7,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/timeline"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // overviewRows is the number of services, and of nodes, that the overview lists.
@@ -110,14 +110,14 @@ func (v *view) tiles(used usage) []tile {
 
 // quorumText describes how many manager failures the swarm tolerates.
 func quorumText(q *skepv1.Quorum) string {
-	all := planfmt.Plural(int(q.GetVoters()), "manager")
+	all := phrase.Plural(int(q.GetVoters()), "manager")
 	switch {
 	case q.GetVoters() == 0: // this manager is starting or stopping
 		return ""
 	case q.GetReachable() < q.GetNeeded():
 		return fmt.Sprintf("%d of %s reachable", q.GetReachable(), all)
 	case q.GetReachable() > q.GetNeeded():
-		return all + ", tolerates " + planfmt.Plural(int(q.GetReachable()-q.GetNeeded()), "failure")
+		return all + ", tolerates " + phrase.Plural(int(q.GetReachable()-q.GetNeeded()), "failure")
 	case q.GetReachable() < q.GetVoters():
 		return fmt.Sprintf("%d of %s reachable: one more failure loses the quorum", q.GetReachable(), all)
 	default:

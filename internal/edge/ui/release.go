@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // releaseNotices describes the unfinished rollouts of a stack's services.
@@ -71,7 +71,7 @@ func (v *view) updateNotice(s *api.Service) []notice {
 		n.Lines = append(n.Lines, cell{text("Waiting for a new task in the state " + waiting)})
 	}
 	if failures := int(r.GetFailures()); failures > 0 {
-		progress += planfmt.Plural(failures, "new task") + " failed. "
+		progress += phrase.Plural(failures, "new task") + " failed. "
 	}
 	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(r.GetStarted().AsTime()), text(".")})
 	for _, a := range actions {

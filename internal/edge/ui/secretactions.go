@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -84,7 +85,7 @@ func planCreate(kind string, form url.Values, create func(context.Context, swarm
 		p.Lines = []planfmt.Line{{Text: "The plan appears here as soon as there is a name and a value."}}
 		return p
 	}
-	p.Lines = []planfmt.Line{{Text: "create " + kind + " " + name + " with " + planfmt.Plural(len(value), "byte")}}
+	p.Lines = []planfmt.Line{{Text: "create " + kind + " " + name + " with " + phrase.Plural(len(value), "byte")}}
 	if strings.HasSuffix(value, "\n") && kind == "secret" {
 		p.Lines[0].More = []string{"the value ends with a line break, which is part of the secret"}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -80,7 +81,7 @@ func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (strin
 	p.Lines, same = planfmt.Lines(answer)
 	p.Seen = answer.GetId()
 	if len(p.Lines) > 0 && same > 0 {
-		p.Lines = append(p.Lines, planfmt.Line{Text: planfmt.Plural(same, "object") + " unchanged"})
+		p.Lines = append(p.Lines, planfmt.Line{Text: phrase.Plural(same, "object") + " unchanged"})
 	}
 	for _, step := range answer.GetSteps() {
 		if step.GetAction() == specdiff.PlanRemove && step.GetKind() == "service" {

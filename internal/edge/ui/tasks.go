@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -59,7 +60,7 @@ func taskReason(t *api.Task, e *skepv1.TaskExplanation) cell {
 	for _, r := range e.GetRefusals() {
 		lines := planfmt.Shortages(r)
 		if len(lines) == 0 {
-			lines = []string{strings.Join(planfmt.FirstFew(r.GetNodeNames()), ", ") + ": " + r.GetReason()}
+			lines = []string{phrase.Few(r.GetNodeNames()) + ": " + r.GetReason()}
 		}
 		for _, l := range lines {
 			out = append(out, detail(text(l)))

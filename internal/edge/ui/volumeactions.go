@@ -18,6 +18,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -57,7 +58,7 @@ func (p *plan) showTransfer(t *skepv1.VolumeTransfer, more ...string) {
 		slots = append(slots, volumes.SlotName(slot))
 	}
 	if more = append(more, planfmt.RestoredPlaces(t)...); len(slots) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
-		more = append(more, "tasks that stop for the switch: "+strings.Join(planfmt.FirstFew(slots), ", "), "the old copy is kept for a day")
+		more = append(more, "tasks that stop for the switch: "+phrase.Few(slots), "the old copy is kept for a day")
 	}
 	p.Lines = []planfmt.Line{{Text: "start the " + transfers.Title(t), More: more}}
 	p.Seen = fmt.Sprint(transfers.Title(t), slots, t.GetFromNodeId(), t.GetBackup().GetSnapshot(), t.GetInPlace())

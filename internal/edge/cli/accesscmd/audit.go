@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
 
@@ -171,10 +171,10 @@ rewrite of the entire log by a user with root access cannot be detected.`,
 				return fmt.Errorf("there is no audit log in %s: run this on the daemon's host, and pass its --data-root",
 					filepath.Join(dataRoot, "audit"))
 			}
-			a.Infof("%s in %s are intact, from %d to %d, in %s", planfmt.Plural(report.Records, "record"), planfmt.Plural(report.Files, "file"),
+			a.Infof("%s in %s are intact, from %d to %d, in %s", phrase.Plural(report.Records, "record"), phrase.Plural(report.Files, "file"),
 				report.First.Seq, report.Last.Seq, filepath.Join(dataRoot, "audit"))
 			if report.Skipped > 0 {
-				a.Infof("%s counted but not written to the log", planfmt.Plural(int(report.Skipped), "call"))
+				a.Infof("%s counted but not written to the log", phrase.Plural(int(report.Skipped), "call"))
 			}
 			a.Infof("head %s", report.Last)
 			return nil

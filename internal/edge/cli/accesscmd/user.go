@@ -16,11 +16,11 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/exposure"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func userCommand(a *cmdutil.App) *cobra.Command {
@@ -193,7 +193,7 @@ func userPreview(ctx context.Context, a *cmdutil.App, u *skepv1.User) error {
 		return a.PrintJSON(map[string]any{"user": name, "role": role, "sees": seen, "hidden": hidden})
 	}
 	a.Infof("User %s would be %s and see %d of %s: %s", name, describeAccess(u), len(seen),
-		planfmt.Plural(len(seen)+len(hidden), "service"), cmp.Or(strings.Join(seen, ", "), "none yet"))
+		phrase.Plural(len(seen)+len(hidden), "service"), cmp.Or(strings.Join(seen, ", "), "none yet"))
 	return nil
 }
 

@@ -11,15 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 )
 
-// ListSome names the first few of many.
-func ListSome(names []string) string {
-	const most = 8
-	if len(names) > most {
-		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", len(names)-most)
-	}
-	return strings.Join(names, ", ")
-}
-
 // Truncate shortens s to at most n characters.
 func Truncate(s string, n int) string {
 	r := []rune(s)

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // PrintPolicyChange is PrintPolicyPlan without the violations that existed before the change.
@@ -38,7 +38,7 @@ func (a *App) PrintPolicyPlan(plan *skepv1.PolicyPlan, dry bool) error {
 	for _, text := range plan.GetNotes() {
 		a.Infof("note: %s", text)
 	}
-	switch n := planfmt.Plural(len(plan.GetChanges()), "change"); {
+	switch n := phrase.Plural(len(plan.GetChanges()), "change"); {
 	case len(plan.GetChanges()) == 0:
 		a.Infof("No changes.")
 	case dry:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -216,7 +217,7 @@ func envRmCommand(a *cmdutil.App) *cobra.Command {
 func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariablesRequest, done string) error {
 	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).SetVariables, req), func(resp *skepv1.SetVariablesResponse) error {
 		if adopted := resp.GetAdopted(); len(adopted) > 0 {
-			a.Infof("confirmed %s for stack %s as an admin", cmdutil.ListSome(adopted), req.GetStack())
+			a.Infof("confirmed %s for stack %s as an admin", phrase.Few(adopted), req.GetStack())
 		} else if !resp.GetChanged() {
 			a.Infof("the variables of stack %s are unchanged", req.GetStack())
 		}
@@ -228,7 +229,7 @@ func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariabl
 		if _, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack())); err == nil {
 			next = "the next commit or `skep env apply " + req.GetStack() + "` applies that"
 		}
-		a.Infof("%s %s for stack %s: %s", done, cmdutil.ListSome(names), req.GetStack(), next)
+		a.Infof("%s %s for stack %s: %s", done, phrase.Few(names), req.GetStack(), next)
 		return nil
 	})
 }

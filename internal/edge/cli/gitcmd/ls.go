@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func lsCommand(a *cmdutil.App) *cobra.Command {
@@ -47,7 +47,7 @@ func stateOf(info *skepv1.GitInfo) string {
 		state += " " + cmdutil.Ago(status.GetChangedAt().AsTime())
 	}
 	if n := len(gitsource.Warnings(status)); n > 0 && status.GetState() == skepv1.GitStatus_DEPLOYED {
-		state += " (" + planfmt.Plural(n, "warning") + ")"
+		state += " (" + phrase.Plural(n, "warning") + ")"
 	}
 	return state
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -201,7 +202,7 @@ certificates are kept for the next skep https enable, but certificates are not r
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).DisableHTTPS, req), func(r *skepv1.DisableHTTPSResponse) error {
 				a.Infof("HTTPS is disabled.")
 				if len(r.GetServices()) > 0 {
-					a.Infof("The routes of these services are offline: %s", cmdutil.ListSome(r.GetServices()))
+					a.Infof("The routes of these services are offline: %s", phrase.Few(r.GetServices()))
 				}
 				if host := ui.GetUi().GetHost(); host != "" {
 					a.Infof("The web UI no longer has the name %s. Its sessions have ended, and its links are revoked.", host)

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 type importOptions struct {
@@ -159,7 +159,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	if n := countWaiting(plan.Steps); o.StopSource && !o.partial && n > 0 {
 		showSecrets(a, plan.Steps)
 		return fmt.Errorf("%s cannot move yet, so nothing was stopped: the list says what to do; --partial moves the others",
-			planfmt.Plural(n, "service"))
+			phrase.Plural(n, "service"))
 	}
 	if err := a.Confirm(o.yes); err != nil {
 		return err
@@ -187,7 +187,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 // notStarted returns an error if services were to start and still wait.
 func notStarted(steps []takeover.Step, o importOptions) error {
 	if n := countWaiting(steps); n > 0 && o.Start && !o.partial && !o.dryRun && !o.Live {
-		return fmt.Errorf("%s did not start: the list says what to do", planfmt.Plural(n, "service"))
+		return fmt.Errorf("%s did not start: the list says what to do", phrase.Plural(n, "service"))
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func showPlan(a *cmdutil.App, steps []takeover.Step) (todo bool, err error) {
 		}
 	}
 	if there > 0 {
-		a.Infof("%s here already", planfmt.Plural(there, "object"))
+		a.Infof("%s here already", phrase.Plural(there, "object"))
 	}
 	return todo, nil
 }

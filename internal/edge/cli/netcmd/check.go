@@ -13,8 +13,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func netCheckCommand(a *cmdutil.App) *cobra.Command {
@@ -87,7 +87,7 @@ func printNetworks(a *cmdutil.App, report *skepv1.CheckNetworksResponse) {
 		case len(n.GetDifferences()) == 0:
 			a.Infof("%s: failed", n.GetNodeName())
 		default:
-			a.Infof("%s: %s", n.GetNodeName(), planfmt.Plural(len(n.GetDifferences()), "difference"))
+			a.Infof("%s: %s", n.GetNodeName(), phrase.Plural(len(n.GetDifferences()), "difference"))
 		}
 		for _, x := range n.GetDifferences() {
 			end := ", NOT REPAIRED"
@@ -105,7 +105,7 @@ func printNetworks(a *cmdutil.App, report *skepv1.CheckNetworksResponse) {
 		}
 		for _, r := range n.GetRefused() {
 			a.Infof("  refused %s: %s to %s, %s", cmdutil.Ago(r.GetLast().AsTime()), endText(r.GetFrom()), endText(r.GetTo())+portText(r),
-				planfmt.Plural(int(min(r.GetPackets(), math.MaxInt32)), "packet"))
+				phrase.Plural(int(min(r.GetPackets(), math.MaxInt32)), "packet"))
 		}
 		if n.GetError() != "" {
 			a.Infof("  error: %s", n.GetError())

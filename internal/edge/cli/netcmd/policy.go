@@ -8,10 +8,10 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func netPolicyCommand(a *cmdutil.App) *cobra.Command {
@@ -170,10 +170,10 @@ func printPolicies(a *cmdutil.App, answer *skepv1.ListNetPoliciesResponse, all b
 	for _, n := range answer.GetNetworks() {
 		closed = closed || n.GetClosed()
 		if !n.GetClosed() {
-			a.Infof("network %s: open, %s", n.GetName(), planfmt.Plural(len(n.GetServices()), "service"))
+			a.Infof("network %s: open, %s", n.GetName(), phrase.Plural(len(n.GetServices()), "service"))
 			continue
 		}
-		a.Infof("network %s: closed, %s", n.GetName(), planfmt.Plural(len(n.GetServices()), "service"))
+		a.Infof("network %s: closed, %s", n.GetName(), phrase.Plural(len(n.GetServices()), "service"))
 		for _, s := range n.GetServices() {
 			text := "reached by no service"
 			if len(s.GetAllowed()) > 0 {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/checks"
 )
 
@@ -82,9 +82,9 @@ func printChecks(a *cmdutil.App, system checks.System, results []checks.Result) 
 	}
 	switch {
 	case count[checks.Missing] > 0:
-		a.Infof("\n%s missing, %s.", planfmt.Plural(count[checks.Missing], "thing"), planfmt.Plural(count[checks.Warning], "warning"))
+		a.Infof("\n%s missing, %s.", phrase.Plural(count[checks.Missing], "thing"), phrase.Plural(count[checks.Warning], "warning"))
 	case count[checks.Warning] > 0:
-		a.Infof("\nA node can run here, with %s.", planfmt.Plural(count[checks.Warning], "warning"))
+		a.Infof("\nA node can run here, with %s.", phrase.Plural(count[checks.Warning], "warning"))
 	default:
 		a.Infof("\nA node can run here.")
 	}

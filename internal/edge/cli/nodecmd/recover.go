@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func recoverCommand(a *cmdutil.App) *cobra.Command {
@@ -148,7 +148,7 @@ func logRows(l *rescue.Log) [][]string {
 	if len(l.Objects) > 0 {
 		var kinds []string
 		for _, kind := range []string{"service", "task", "node", "network", "secret", "config"} {
-			kinds = append(kinds, planfmt.Plural(l.Objects[kind], kind))
+			kinds = append(kinds, phrase.Plural(l.Objects[kind], kind))
 		}
 		rows = append(rows, []string{"State", strings.Join(kinds, ", ") + " at the newest snapshot"})
 	}

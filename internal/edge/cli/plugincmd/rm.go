@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 )
@@ -83,7 +84,7 @@ func checkUnused(ctx context.Context, d *client.Client, name string) error {
 		}
 	}
 	if len(users) > 0 {
-		return fmt.Errorf("plugin %s is used by %s: change or remove them first, or use --force", name, cmdutil.ListSome(users))
+		return fmt.Errorf("plugin %s is used by %s: change or remove them first, or use --force", name, phrase.Few(users))
 	}
 	return nil
 }

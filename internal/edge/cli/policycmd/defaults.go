@@ -9,9 +9,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func defaultsCommand(a *cmdutil.App) *cobra.Command {
@@ -170,7 +170,7 @@ func printDefaults(a *cmdutil.App, r *skepv1.ListDefaultsResponse) error {
 			a.Infof("  skep restart %s", name)
 		}
 		if more := len(behind) - maxBehind; more > 0 {
-			a.Infof("  and %s", planfmt.Plural(more, "more service"))
+			a.Infof("  and %s", phrase.Plural(more, "more service"))
 		}
 	}
 	return nil

@@ -10,9 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func policyCommand(a *cmdutil.App) *cobra.Command {
@@ -134,7 +134,7 @@ func policyTable(a *cmdutil.App, list []*skepv1.PolicyInfo) error {
 		}
 		rows = append(rows, []string{
 			p.GetRule(), p.GetMode(), cmdutil.OrDash(values), cmdutil.OrDash(appliesTo(p)), p.GetMeaning(),
-			strings.Join(planfmt.FirstFew(slices.Compact(breakers)), ", "),
+			phrase.Few(slices.Compact(breakers)),
 		})
 	}
 	if err := a.Table([]string{"RULE", "MODE", "VALUES", "STACKS", "REFUSES", "BROKEN BY"}, rows); err != nil {

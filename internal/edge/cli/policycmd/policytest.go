@@ -10,13 +10,13 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 )
 
@@ -128,7 +128,7 @@ func printTestResults(a *cmdutil.App, services int, found []testFinding, report 
 	}
 	switch {
 	case len(found) == 0:
-		a.Infof("%s: no rule is broken", planfmt.Plural(services, "service"))
+		a.Infof("%s: no rule is broken", phrase.Plural(services, "service"))
 	case report:
 		a.Infof("\nthese rules are optional: select yours with --rule, --rules or --swarm, and the command fails if one is violated")
 	}

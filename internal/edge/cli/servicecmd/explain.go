@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -76,8 +77,8 @@ func printExplanation(a *cmdutil.App, e *skepv1.ExplainResponse) {
 			a.Infof("  error: %s", m)
 		}
 		for _, r := range t.GetRefusals() {
-			a.Infof("  %s refused %s (%s): %s", r.GetFilter(), planfmt.Plural(len(r.GetNodeIds()), "node"),
-				cmdutil.ListSome(r.GetNodeNames()), r.GetReason())
+			a.Infof("  %s refused %s (%s): %s", r.GetFilter(), phrase.Plural(len(r.GetNodeIds()), "node"),
+				phrase.Few(r.GetNodeNames()), r.GetReason())
 			for _, text := range planfmt.Shortages(r) {
 				a.Infof("    %s", text)
 			}
@@ -120,7 +121,7 @@ func explainRoute(a *cmdutil.App, c *cobra.Command, url string) error {
 	}
 	err = a.PrintResponse(answer, func() error {
 		r := answer.GetRoute()
-		served := fmt.Sprintf("served by %d of %s", answer.GetServingNodes(), planfmt.Plural(int(answer.GetRoutingNodes()), "node"))
+		served := fmt.Sprintf("served by %d of %s", answer.GetServingNodes(), phrase.Plural(int(answer.GetRoutingNodes()), "node"))
 		switch {
 		case r == nil:
 			a.Infof("no route for %s", url)
@@ -129,7 +130,7 @@ func explainRoute(a *cmdutil.App, c *cobra.Command, url string) error {
 		case r.GetService() == "":
 			a.Infof("%s; %s", cmdutil.RouteTarget(r), served)
 		default:
-			a.Infof("%s: %d of %s ready; %s", cmdutil.RouteTarget(r), r.GetReady(), planfmt.Plural(int(r.GetDesired()), "task"), served)
+			a.Infof("%s: %d of %s ready; %s", cmdutil.RouteTarget(r), r.GetReady(), phrase.Plural(int(r.GetDesired()), "task"), served)
 		}
 		for _, note := range answer.GetNotes() {
 			a.Infof("  %s", note)

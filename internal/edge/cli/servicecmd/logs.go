@@ -13,9 +13,9 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/logs"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // logsFlags are the flags of the logs command.
@@ -132,7 +132,7 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 		}
 	}
 	if len(missing) > 0 && !o.follow {
-		return fmt.Errorf("the lines of %s are missing", planfmt.Plural(len(missing), "node"))
+		return fmt.Errorf("the lines of %s are missing", phrase.Plural(len(missing), "node"))
 	}
 	return ctx.Err()
 }

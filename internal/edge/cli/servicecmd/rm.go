@@ -10,12 +10,12 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
@@ -166,14 +166,14 @@ func (r removal) await(ctx context.Context, a *cmdutil.App, d *client.Client) er
 			}
 		}
 		if left > 0 || shown {
-			out.Show([]string{"stopping " + planfmt.Plural(left, "task")})
+			out.Show([]string{"stopping " + phrase.Plural(left, "task")})
 		}
 		if left == 0 {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s of %s still run: %w", planfmt.Plural(left, "task"), r.name, ctx.Err())
+			return fmt.Errorf("%s of %s still run: %w", phrase.Plural(left, "task"), r.name, ctx.Err())
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -192,9 +193,9 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		slots = append(slots, volumes.SlotName(slot))
 	}
 	if len(slots) > 0 && transfers.HasSource(t) && len(t.GetVolumes()) > 0 {
-		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
+		a.Infof("tasks that stop for the switch: %s", phrase.Few(slots))
 	} else if transfers.IsFailover(t) {
-		a.Infof("replicas that fail over: %s", cmdutil.ListSome(slots))
+		a.Infof("replicas that fail over: %s", phrase.Few(slots))
 	}
 	if transfers.UsesStandby(t) {
 		a.Infof("%s", strings.Join(describeVerification(t.GetVerification()), "\n"))

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -60,7 +61,7 @@ func directoryRows(o *skepv1.VolumeOverview) (rows [][]string) {
 		}
 		backup, test := backupCells(p, backups.StatusOf(p, statusLookup(o)))
 		rows = append(rows, []string{
-			p.GetName(), cmdutil.OrDash(p.GetHostname()), "directory", "-", cmdutil.ListSome(slices.Compact(users)), backup, test,
+			p.GetName(), cmdutil.OrDash(p.GetHostname()), "directory", "-", phrase.Few(slices.Compact(users)), backup, test,
 		})
 	}
 	return rows

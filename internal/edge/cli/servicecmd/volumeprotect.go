@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -41,7 +42,7 @@ you restore or release its data. Changing the setting restarts no task.`,
 					a.Infof("Protection is off: only services with the label skep.stay=true wait for their data.")
 				}
 				if len(p.GetServices()) > 0 {
-					a.Infof("This applies to %s.", cmdutil.ListSome(p.GetServices()))
+					a.Infof("This applies to %s.", phrase.Few(p.GetServices()))
 				}
 				return nil
 			})

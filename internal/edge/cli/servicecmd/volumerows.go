@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -46,7 +47,7 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 		if v.GetDriver() != "local" {
 			state = "driver " + v.GetDriver()
 		}
-		usedBy := cmdutil.OrDash(cmdutil.ListSome(slices.Concat(v.GetTasks(), v.GetContainers())))
+		usedBy := cmdutil.OrDash(phrase.Few(slices.Concat(v.GetTasks(), v.GetContainers())))
 		rows = append(rows, []string{v.GetName(), v.GetHostname(), state, cmdutil.ByteSize(v.GetBytes()), usedBy, "-", "-"})
 	}
 	slices.SortStableFunc(rows, func(a, b []string) int { return cmp.Compare(a[0], b[0]) })
@@ -86,7 +87,7 @@ func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, p *skepv1.Place, st
 		}
 	}
 	name := cmp.Or(c.GetVolume(), "(bind mounts)")
-	return []string{name, c.GetHostname(), copyState(c), size, cmdutil.OrDash(cmdutil.ListSome(users)), backup, test}
+	return []string{name, c.GetHostname(), copyState(c), size, cmdutil.OrDash(phrase.Few(users)), backup, test}
 }
 
 // copyState says which role a copy has, and what keeps tasks from using it.

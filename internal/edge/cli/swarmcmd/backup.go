@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 )
 
@@ -167,8 +167,8 @@ replace the CA of one with skep ca --rotate.`,
 				a.Infof("restored swarm %s as it was on %s; this node, %s, is its only manager", cmdutil.ShortID(r.ClusterID),
 					r.CreatedAt.UTC().Format(time.RFC3339), cmdutil.ShortID(r.NodeID))
 				if gone := r.RemovedManagers + r.RemovedWorkers; gone > 0 {
-					a.Infof("removed %s and %s; the swarm replaces %s of theirs", planfmt.Plural(r.RemovedManagers, "manager"),
-						planfmt.Plural(r.RemovedWorkers, "worker"), planfmt.Plural(r.OrphanedTasks, "task"))
+					a.Infof("removed %s and %s; the swarm replaces %s of theirs", phrase.Plural(r.RemovedManagers, "manager"),
+						phrase.Plural(r.RemovedWorkers, "worker"), phrase.Plural(r.OrphanedTasks, "task"))
 				}
 				for _, warning := range r.Warnings {
 					a.Infof("warning: %s", warning)

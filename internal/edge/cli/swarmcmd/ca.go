@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -123,7 +122,7 @@ func readNodeCA(ctx context.Context, d *client.Client) (nodeCA, error) {
 
 func (ca nodeCA) progress() string {
 	return fmt.Sprintf("%d of %d nodes have a new certificate%s", ca.nodes-len(ca.Waiting), ca.nodes,
-		cmdutil.Prefixed("; waiting for ", strings.Join(planfmt.FirstFew(ca.Waiting), ", ")))
+		cmdutil.Prefixed("; waiting for ", phrase.Few(ca.Waiting)))
 }
 
 // run starts a rotation unless one is under way, and returns the CA after it.

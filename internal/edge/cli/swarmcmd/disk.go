@@ -9,8 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func diskCommand(a *cmdutil.App) *cobra.Command {
@@ -78,7 +78,7 @@ since before that repair. Raft logs and audit logs are kept.`,
 					failures = append(failures, fmt.Errorf("not pruned: %s", d.Error))
 					continue
 				}
-				removed := "removed " + planfmt.Plural(d.RemovedImages, "image") + ", "
+				removed := "removed " + phrase.Plural(d.RemovedImages, "image") + ", "
 				if damaged {
 					removed = ""
 				}

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func nodesSetCommand(a *cmdutil.App) *cobra.Command {
@@ -49,7 +49,7 @@ A paused node keeps its tasks, and gets no new ones. To move all tasks away, use
 				return a.PrintJSON(n)
 			}
 			a.Infof("node %s has the availability %s, and %s", n.Description.Hostname, n.Spec.Availability,
-				planfmt.Plural(len(n.Spec.Labels), "label"))
+				phrase.Plural(len(n.Spec.Labels), "label"))
 			for _, key := range slices.Sorted(maps.Keys(n.Spec.Labels)) {
 				a.Infof("  %s=%s", key, n.Spec.Labels[key])
 			}
@@ -126,7 +126,7 @@ func confirmEvictions(ctx context.Context, a *cmdutil.App, d *client.Client, n s
 	}
 	moves = slices.DeleteFunc(moves, func(m skepclient.NodeMove) bool { return m.Leave == 0 })
 	for _, m := range moves {
-		text := fmt.Sprintf("%s: %s will stop on node %s", m.Service, planfmt.Plural(m.Leave, "task"), n.Description.Hostname)
+		text := fmt.Sprintf("%s: %s will stop on node %s", m.Service, phrase.Plural(m.Leave, "task"), n.Description.Hostname)
 		if m.Wait > 0 && !m.Global {
 			text += fmt.Sprintf(", and %d cannot start elsewhere: %s", m.Wait, m.Why)
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func rebalanceCommand(a *cmdutil.App) *cobra.Command {
@@ -133,7 +133,7 @@ func printOutcome(a *cmdutil.App, r *skepv1.RebalanceResponse) error {
 	if len(r.GetStarted()) == 0 {
 		a.Infof("no move would spread the tasks more evenly")
 	} else {
-		a.Infof("balanced after %s", planfmt.Plural(len(r.GetStarted()), "move"))
+		a.Infof("balanced after %s", phrase.Plural(len(r.GetStarted()), "move"))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -190,7 +191,7 @@ func recoveryOutcome(report *skepv1.RecoveryReport) error {
 		}
 	}
 	if len(names) > 0 {
-		return fmt.Errorf("the recovery is incomplete, without %s: do what the table says, and repeat the command", cmdutil.ListSome(names))
+		return fmt.Errorf("the recovery is incomplete, without %s: do what the table says, and repeat the command", phrase.Few(names))
 	}
 	return nil
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // aliveWithin is how recent a write to a target suggests that its swarm still runs.
@@ -21,7 +21,7 @@ func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 	if plan.GetBegun() {
 		a.Infof("This swarm is being recovered from the target, with these backups.")
 	} else {
-		a.Infof("Swarm %s with %s, as it was %s. Its backups have %s.", plan.GetSwarmId(), planfmt.Plural(len(plan.GetServices()), "service"),
+		a.Infof("Swarm %s with %s, as it was %s. Its backups have %s.", plan.GetSwarmId(), phrase.Plural(len(plan.GetServices()), "service"),
 			cmdutil.Ago(r.GetSavedAt().AsTime()), cmdutil.ByteSize(int64(recoveryplan.Bytes(r))))
 	}
 	rows, warnings := planRows(r)
@@ -87,7 +87,7 @@ func servicesOf(p *skepv1.RecoveryPlace) string {
 			names = append(names, slot.GetService())
 		}
 	}
-	return cmdutil.ListSome(names)
+	return phrase.Few(names)
 }
 
 // printReport lists what runs, what waits and why, and the steps that remain.

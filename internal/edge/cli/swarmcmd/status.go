@@ -23,9 +23,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // status is what `skep status --json` prints.
@@ -266,7 +266,7 @@ func printStatus(a *cmdutil.App, s status) error {
 		a.Infof("Name       %s", name)
 	}
 	a.Infof("Node       %s: %s%s", s.Node.Name, what, cmdutil.Prefixed(" at ", s.Node.Addr))
-	a.Infof("Daemon     %s at %s, data in %s, %s running", s.Node.Version, s.Host, s.Node.Dir, planfmt.Plural(s.Node.Running, "container"))
+	a.Infof("Daemon     %s at %s, data in %s, %s running", s.Node.Version, s.Host, s.Node.Dir, phrase.Plural(s.Node.Running, "container"))
 	if o := s.overview; o != nil {
 		printSwarm(a, s, o)
 		printLevel(a, o.GetLevel())
@@ -343,7 +343,7 @@ func origin(p *skepv1.Problem) (lines string) {
 		message += ", in "
 	}
 	lines += fmt.Sprintf("\nlikely cause: %srevision %d of %s%s, %s: %s", message, c.GetRevision(), c.GetService(),
-		cmdutil.Prefixed(" by ", model.CallerName(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
+		cmdutil.Prefixed(" by ", model.CallerName(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), phrase.Few(c.GetChanges()))
 	if c.GetRollbackTo() != 0 {
 		advice := rollback.Advice{Name: c.GetService(), Revision: c.GetRollbackTo(), Secrets: c.GetRollbackSecrets()}
 		lines += "\nto undo it, run `" + advice.Command() + "`"
@@ -401,7 +401,7 @@ func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
 		case len(without[name]) == 0:
 			by = append(by, name)
 		case !slices.Contains(optional, name):
-			missing = append(missing, "no "+name+" on "+cmdutil.ListSome(without[name])+why[name])
+			missing = append(missing, "no "+name+" on "+phrase.Few(without[name])+why[name])
 		}
 	}
 	text := "protected by " + strings.Join(by, ", ")
@@ -449,7 +449,7 @@ func printOverview(a *cmdutil.App, o *skepv1.OverviewResponse) error {
 		return err
 	}
 	if left > 0 {
-		a.Infof("and %s, which skep ls shows", planfmt.Plural(left, "more service"))
+		a.Infof("and %s, which skep ls shows", phrase.Plural(left, "more service"))
 	}
 	return nil
 }

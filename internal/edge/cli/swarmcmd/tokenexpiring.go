@@ -12,8 +12,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func tokenCreateCommand(a *cmdutil.App) *cobra.Command {
@@ -125,7 +125,7 @@ func describeUses(t *skepv1.TokenInfo) string {
 	if t.GetUses() == 0 {
 		return "any number of nodes"
 	}
-	return planfmt.Plural(int(t.GetUses()), "node")
+	return phrase.Plural(int(t.GetUses()), "node")
 }
 
 // labelMap reads key=value pairs; a key alone has an empty value.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func lockPeers(a *cmdutil.App) *cobra.Command {
@@ -40,7 +40,7 @@ node immediately or rotate the unlock key.`,
 				if !answer.GetOn() {
 					a.Infof("off: managers do not unlock each other")
 				} else {
-					a.Infof("on: running managers unlock restarted ones; %s can be unlocked", planfmt.Plural(len(answer.GetRegistered()), "manager"))
+					a.Infof("on: running managers unlock restarted ones; %s can be unlocked", phrase.Plural(len(answer.GetRegistered()), "manager"))
 				}
 				return nil
 			})
