@@ -36,17 +36,22 @@ type Daemon interface {
 type Client struct {
 	host string
 	http *http.Client
+	// checksVersion is set if the daemon must not be older than this package for requests that change something.
+	checksVersion bool
 }
 
 // New returns a client of a daemon. It needs no closing: each call uses its own connection, except over SSH,
-// where a connection is slow to open and is kept for some seconds.
+// where a connection is slow to open and is kept for some seconds. A daemon of an earlier release serves only the calls
+// that work during an upgrade; the others fail with [ErrNotSupported].
 func New(d Daemon) *Client {
 	dial := d.Dialer()
-	return NewWithTransport(d.DaemonHost(), &http.Transport{
+	c := NewWithTransport(d.DaemonHost(), &http.Transport{
 		DisableKeepAlives: !strings.HasPrefix(d.DaemonHost(), "ssh://"),
 		IdleConnTimeout:   5 * time.Second,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 	})
+	c.checksVersion = true
+	return c
 }
 
 // NewWithTransport returns a client that sends its requests through transport, which must ignore the host of their URLs.
@@ -155,7 +160,7 @@ func decodeNext(values *json.Decoder, into any) error {
 
 // open sends a request and returns the body of a successful response, which the caller closes.
 func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
-	u, err := url.Parse("http://skep" + prefix + r.path)
+	u, err := url.Parse("http://skep" + c.prefixOf(r) + r.path)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", prefix+r.path, err)
 	}
@@ -168,6 +173,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", u.Path, err)
 	}
+	req.Header.Set("User-Agent", UserAgent)
 	if contentType != "" {
 		req.Header.Set("Content-Type", contentType)
 	}
@@ -182,7 +188,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 		defer c.http.CloseIdleConnections()
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
-	return nil, c.errorOf(resp, u.Path)
+	return nil, c.errorOf(resp, prefix+r.path)
 }
 
 func encode(body any) (content io.Reader, contentType string, err error) {

@@ -39,7 +39,8 @@ func (c *Client) errorOf(resp *http.Response, path string) error {
 	case err == nil && body.Message != "" && body.Message != "page not found":
 		e.Message = rpcPrefix.ReplaceAllString(body.Message, "")
 	case resp.StatusCode == http.StatusNotFound:
-		e.Message = fmt.Sprintf("the daemon at %s does not support %s: it is not Skep, or an older version", c.host, path)
+		e.Message = fmt.Sprintf("the daemon at %s does not support %s: it is not Skep, or it is older than this client. "+
+			"If it is older, run `skep nodes upgrade`, or use the client of its version", c.host, path)
 		e.notSupported = true
 	default:
 		e.Message = fmt.Sprintf("call %s: %s", path, resp.Status)

@@ -592,7 +592,7 @@ type NeededImagesResponse struct {
 	Referenced bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
 	// The swarm's AutoPrune.on. It is set only with referenced.
 	AutoPrune bool `protobuf:"varint,3,opt,name=auto_prune,json=autoPrune,proto3" json:"auto_prune,omitempty"`
-	// True if auto-prune also starts earlier and removes images that have lost their tag, as with the defaults of 1.2.
+	// Always true. Without it, a worker of 1.2.0 prunes later and less.
 	PruneEarly    bool `protobuf:"varint,4,opt,name=prune_early,json=pruneEarly,proto3" json:"prune_early,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

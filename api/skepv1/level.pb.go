@@ -29,7 +29,9 @@ type SwarmLevel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
 	// The oldest Skep version that supports the level. Older managers name it in their error message.
-	Since         string `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Since string `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	// The number of migrations that the state has been through.
+	Migrations    uint32 `protobuf:"varint,3,opt,name=migrations,proto3" json:"migrations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,15 +80,25 @@ func (x *SwarmLevel) GetSince() string {
 	return ""
 }
 
+func (x *SwarmLevel) GetMigrations() uint32 {
+	if x != nil {
+		return x.Migrations
+	}
+	return 0
+}
+
 var File_skep_v1_level_proto protoreflect.FileDescriptor
 
 const file_skep_v1_level_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/level.proto\x12\askep.v1\"8\n" +
+	"\x13skep/v1/level.proto\x12\askep.v1\"X\n" +
 	"\n" +
 	"SwarmLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x14\n" +
-	"\x05since\x18\x02 \x01(\tR\x05sinceB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x05since\x18\x02 \x01(\tR\x05since\x12\x1e\n" +
+	"\n" +
+	"migrations\x18\x03 \x01(\rR\n" +
+	"migrationsB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_level_proto_rawDescOnce sync.Once

@@ -175,9 +175,6 @@ type RouterSettings struct {
 	TrustedProxies []string `protobuf:"bytes,3,rep,name=trusted_proxies,json=trustedProxies,proto3" json:"trusted_proxies,omitempty"`
 	// If true, connections from trusted proxies begin with a PROXY protocol header.
 	ProxyProtocol bool `protobuf:"varint,4,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
-	// The thumbprint of the ACME account key, from which routers before 0.20.0 compute the responses to HTTP-01
-	// challenges. Later leaders set it only while there are challenges.
-	AcmeThumbprint string `protobuf:"bytes,5,opt,name=acme_thumbprint,json=acmeThumbprint,proto3" json:"acme_thumbprint,omitempty"`
 	// The overlay networks in which the router has addresses, sorted by ID.
 	Links []*RouterLink `protobuf:"bytes,6,rep,name=links,proto3" json:"links,omitempty"`
 	// The port at which clients reach https_port; zero if it is the same.
@@ -250,13 +247,6 @@ func (x *RouterSettings) GetProxyProtocol() bool {
 		return x.ProxyProtocol
 	}
 	return false
-}
-
-func (x *RouterSettings) GetAcmeThumbprint() string {
-	if x != nil {
-		return x.AcmeThumbprint
-	}
-	return ""
 }
 
 func (x *RouterSettings) GetLinks() []*RouterLink {
@@ -1100,14 +1090,13 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\bservices\x18\x03 \x03(\v2\x16.skep.v1.RoutedServiceR\bservices\x12)\n" +
 	"\x10removed_services\x18\x04 \x03(\tR\x0fremovedServices\x12>\n" +
 	"\fcertificates\x18\x05 \x03(\v2\x1a.skep.v1.RouterCertificateR\fcertificates\x121\n" +
-	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xf8\x03\n" +
+	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xd5\x03\n" +
 	"\x0eRouterSettings\x12\x1b\n" +
 	"\thttp_port\x18\x01 \x01(\rR\bhttpPort\x12\x1d\n" +
 	"\n" +
 	"https_port\x18\x02 \x01(\rR\thttpsPort\x12'\n" +
 	"\x0ftrusted_proxies\x18\x03 \x03(\tR\x0etrustedProxies\x12%\n" +
-	"\x0eproxy_protocol\x18\x04 \x01(\bR\rproxyProtocol\x12'\n" +
-	"\x0facme_thumbprint\x18\x05 \x01(\tR\x0eacmeThumbprint\x12)\n" +
+	"\x0eproxy_protocol\x18\x04 \x01(\bR\rproxyProtocol\x12)\n" +
 	"\x05links\x18\x06 \x03(\v2\x13.skep.v1.RouterLinkR\x05links\x12\x1f\n" +
 	"\vpublic_port\x18\a \x01(\rR\n" +
 	"publicPort\x12'\n" +
@@ -1120,7 +1109,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\tui_served\x18\v \x01(\bR\buiServed\x1a=\n" +
 	"\x0fChallengesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x05\x10\x06\"l\n" +
 	"\n" +
 	"RouterLink\x12\x1d\n" +
 	"\n" +

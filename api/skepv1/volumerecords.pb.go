@@ -567,10 +567,8 @@ type VolumeSettings struct {
 	Protect bool `protobuf:"varint,1,opt,name=protect,proto3" json:"protect,omitempty"`
 	// The IDs of the nodes that have not reported their volumes since the state was restored.
 	Unreported []string `protobuf:"bytes,2,rep,name=unreported,proto3" json:"unreported,omitempty"`
-	// True if a user has set protect, so that status does not suggest it.
+	// True if protect has been set, so that no migration changes it.
 	Chosen bool `protobuf:"varint,3,opt,name=chosen,proto3" json:"chosen,omitempty"`
-	// True if protected tasks keep waiting for their data after its node was removed.
-	WaitAfterNodeRemoval bool `protobuf:"varint,4,opt,name=wait_after_node_removal,json=waitAfterNodeRemoval,proto3" json:"wait_after_node_removal,omitempty"`
 	// The host names of the managers that the restore removed, until nodes of those names have reported.
 	FormerManagers []string `protobuf:"bytes,5,rep,name=former_managers,json=formerManagers,proto3" json:"former_managers,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -624,13 +622,6 @@ func (x *VolumeSettings) GetUnreported() []string {
 func (x *VolumeSettings) GetChosen() bool {
 	if x != nil {
 		return x.Chosen
-	}
-	return false
-}
-
-func (x *VolumeSettings) GetWaitAfterNodeRemoval() bool {
-	if x != nil {
-		return x.WaitAfterNodeRemoval
 	}
 	return false
 }
@@ -754,15 +745,14 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\n" +
 	"VolumeHold\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12%\n" +
-	"\x06backup\x18\x02 \x01(\v2\r.skep.v1.SlotR\x06backup\"\xc2\x01\n" +
+	"\x06backup\x18\x02 \x01(\v2\r.skep.v1.SlotR\x06backup\"\x91\x01\n" +
 	"\x0eVolumeSettings\x12\x18\n" +
 	"\aprotect\x18\x01 \x01(\bR\aprotect\x12\x1e\n" +
 	"\n" +
 	"unreported\x18\x02 \x03(\tR\n" +
 	"unreported\x12\x16\n" +
-	"\x06chosen\x18\x03 \x01(\bR\x06chosen\x125\n" +
-	"\x17wait_after_node_removal\x18\x04 \x01(\bR\x14waitAfterNodeRemoval\x12'\n" +
-	"\x0fformer_managers\x18\x05 \x03(\tR\x0eformerManagers\"H\n" +
+	"\x06chosen\x18\x03 \x01(\bR\x06chosen\x12'\n" +
+	"\x0fformer_managers\x18\x05 \x03(\tR\x0eformerManagersJ\x04\b\x04\x10\x05\"H\n" +
 	"\tSlotIndex\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x18\n" +
 	"\avolumes\x18\x02 \x03(\tR\avolumesB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

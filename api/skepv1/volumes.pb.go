@@ -1149,12 +1149,10 @@ func (*GetVolumeProtectionRequest) Descriptor() ([]byte, []int) {
 }
 
 type SetVolumeProtectionRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	On    bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
-	// As in VolumeProtection; absent to keep the setting.
-	WaitAfterNodeRemoval *bool `protobuf:"varint,2,opt,name=wait_after_node_removal,json=waitAfterNodeRemoval,proto3,oneof" json:"wait_after_node_removal,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	On            bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetVolumeProtectionRequest) Reset() {
@@ -1194,20 +1192,13 @@ func (x *SetVolumeProtectionRequest) GetOn() bool {
 	return false
 }
 
-func (x *SetVolumeProtectionRequest) GetWaitAfterNodeRemoval() bool {
-	if x != nil && x.WaitAfterNodeRemoval != nil {
-		return *x.WaitAfterNodeRemoval
-	}
-	return false
-}
-
 type VolumeProtection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if services without the label skep.stay wait for their data.
 	On bool `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
 	// The names of the services that this setting applies to.
 	Services []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
-	// True if protected tasks keep waiting for their data after its node was removed.
+	// Always true: protected tasks keep waiting for their data after its node was removed.
 	WaitAfterNodeRemoval bool `protobuf:"varint,3,opt,name=wait_after_node_removal,json=waitAfterNodeRemoval,proto3" json:"wait_after_node_removal,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1360,11 +1351,9 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"/\n" +
 	"\x15ReportVolumesResponse\x12\x16\n" +
 	"\x06repeat\x18\x01 \x01(\bR\x06repeat\"\x1c\n" +
-	"\x1aGetVolumeProtectionRequest\"\x84\x01\n" +
+	"\x1aGetVolumeProtectionRequest\"2\n" +
 	"\x1aSetVolumeProtectionRequest\x12\x0e\n" +
-	"\x02on\x18\x01 \x01(\bR\x02on\x12:\n" +
-	"\x17wait_after_node_removal\x18\x02 \x01(\bH\x00R\x14waitAfterNodeRemoval\x88\x01\x01B\x1a\n" +
-	"\x18_wait_after_node_removal\"u\n" +
+	"\x02on\x18\x01 \x01(\bR\x02onJ\x04\b\x02\x10\x03\"u\n" +
 	"\x10VolumeProtection\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on\x12\x1a\n" +
 	"\bservices\x18\x02 \x03(\tR\bservices\x125\n" +
@@ -1480,7 +1469,6 @@ func file_skep_v1_volumes_proto_init() {
 	file_skep_v1_hostpaths_proto_init()
 	file_skep_v1_volumes_proto_msgTypes[5].OneofWrappers = []any{}
 	file_skep_v1_volumes_proto_msgTypes[7].OneofWrappers = []any{}
-	file_skep_v1_volumes_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -18,7 +18,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -91,7 +90,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err != nil {
 		return client.Restored{}, err
 	}
-	if err := s.prepareState(info, state); err != nil {
+	if err := prepareState(info, state); err != nil {
 		return client.Restored{}, err
 	}
 	nodes := state.GetStore().GetNodes()
@@ -114,11 +113,12 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 }
 
 // prepareState changes the records of a state from a backup, which still has its nodes, to those of a restored one.
-func (s *membership) prepareState(info statebackup.Info, state *api.Snapshot) error {
-	if level := cmp.Or(s.cfg.Level, feature.LevelNewest); level >= feature.LevelSafety {
-		if err := statebackup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
-			return err
-		}
+func prepareState(info statebackup.Info, state *api.Snapshot) error {
+	if err := statebackup.Migrate(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return err
+	}
+	if err := statebackup.RecordVolumes(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return err
 	}
 	if err := statebackup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
 		return err

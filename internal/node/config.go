@@ -139,6 +139,8 @@ type Config struct {
 
 	// audit is the daemon's audit log; nil in tests that have none.
 	audit *audit.Log
+	// backups makes the automatic backups of a manager; nil before the membership is opened.
+	backups *recovery.AutoBackups
 	// server serves the API, also to the swarm's users; nil in tests that have none.
 	server *server.Server
 	// tunnels are the handlers, by name, for tunnels that managers open to this node.

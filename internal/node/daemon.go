@@ -117,7 +117,7 @@ func Run(ctx context.Context, cfg Config) error {
 	cfg.Engine.KeepImages(swarm.neededImages)
 	if cleaner, ok := cfg.Engine.(runtime.ImageCleaner); ok {
 		cleaner.KeepReferencedImages(swarm.referencedImages)
-		cleaner.FollowAutoPrune(swarm.autoPruneMode)
+		cleaner.FollowAutoPrune(swarm.autoPrunes)
 	}
 	cfg.Registry.MustRegister(newNodeFacts(swarm))
 	if cfg.Machine != nil {

@@ -67,6 +67,8 @@ type managerRole struct {
 	listen  net.Listener
 	server  *grpc.Server
 	local   *wire.Local
+	// prepare begins a term, and reports whether the functions in lead may run.
+	prepare func(context.Context) (bool, error)
 	lead    []func(context.Context) error
 	health  *replica.Health
 	keys    *keystore.Store
@@ -126,8 +128,9 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 		},
 		Caller: wire.CallerNode, CallerCertificate: wire.CallerCertificate, Log: log, Registerer: role.registry,
 		JoinAddr: joinAddr, ForceNewCluster: m.forceNew, Clock: m.cfg.Clock,
-		Level: m.cfg.Level, Identify: m.identify,
+		Level: m.cfg.Level, NeedsMigration: m.cfg.needsMigration, Identify: m.identify,
 	})
+	role.prepare = m.newPreparation(role)
 	guard := &wire.Guard{
 		Credentials: m.creds, Removed: role.removed, Role: role.roleOf, Conns: &role.peers, Leading: role.leading, Leader: role.leader,
 		Refused: m.recordRefusal, Users: scope.AuthorizeRPC(role.replica),
@@ -372,13 +375,8 @@ const leadPause = 200 * time.Millisecond
 // runTerm runs the leader's components for one term. If they fail because raft rejects writes, as
 // during a leadership transfer, they are restarted as long as this manager is still the leader.
 func (r *managerRole) runTerm(ctx context.Context) error {
-	r.log.Info("this manager leads", slog.String("node_id", r.creds.NodeID()))
 	for {
-		group, work := errgroup.WithContext(ctx)
-		for _, f := range r.lead {
-			group.Go(func() error { return f(work) })
-		}
-		err := group.Wait()
+		err := r.runLeader(ctx)
 		if ctx.Err() != nil || model.KindOf(err) != model.Unavailable {
 			return err
 		}
@@ -389,6 +387,19 @@ func (r *managerRole) runTerm(ctx context.Context) error {
 		case <-time.After(leadPause):
 		}
 	}
+}
+
+// runLeader runs the leader's components until one fails, unless this manager leaves the leadership to an older one.
+func (r *managerRole) runLeader(ctx context.Context) error {
+	if mayLead, err := r.prepare(ctx); !mayLead {
+		return err
+	}
+	r.log.Info("this manager leads", slog.String("node_id", r.creds.NodeID()))
+	group, work := errgroup.WithContext(ctx)
+	for _, f := range r.lead {
+		group.Go(func() error { return f(work) })
+	}
+	return group.Wait()
 }
 
 // recordRefusal audits an unauthorized call on the swarm port.

@@ -21,6 +21,7 @@ func TestLeaderBeginsAgain(t *testing.T) {
 		begun, ended := 0, 0
 		broken := errors.New("broken")
 		r := &managerRole{log: slog.New(slog.DiscardHandler), creds: new(wire.Credentials)}
+		r.prepare = func(context.Context) (bool, error) { return true, nil }
 		r.lead = []func(context.Context) error{
 			func(ctx context.Context) error {
 				switch begun++; begun {

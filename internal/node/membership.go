@@ -17,7 +17,6 @@ import (
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
-	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 const (
@@ -229,13 +228,13 @@ func (s *membership) referencedImages(ctx context.Context, names []string) ([]st
 	return m.agent.ReferencedImages(ctx, names)
 }
 
-// autoPruneMode returns what this node removes by itself to free space.
-func (s *membership) autoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
+// autoPrunes reports whether this node removes images by itself to free space.
+func (s *membership) autoPrunes(ctx context.Context) (bool, error) {
 	m := s.current()
 	if m == nil {
-		return runtime.AutoPruneOff, nil
+		return false, nil
 	}
-	return m.agent.AutoPruneMode(ctx)
+	return m.agent.AutoPrunes(ctx)
 }
 
 // Reach implements cluster.Manager.

@@ -35,10 +35,11 @@ var errInactive = errors.New("this node is in no swarm")
 // and are not fatal, because standalone containers do not need the swarm.
 func openMembership(ctx context.Context, cfg *Config) *membership {
 	dir := filepath.Join(cfg.DataRoot, "swarm")
+	cfg.backups = recovery.NewAutoBackups(cfg.Backups, cfg.DataRoot, cfg.Hostname, cfg.Version, cfg.Log)
 	s := &membership{
 		cfg: cfg, dir: dir, keys: keystore.New(filepath.Join(dir, "certificates")), ctx: context.WithoutCancel(ctx),
 		changing: make(chan struct{}, 1), state: swarm.LocalNodeStateInactive,
-		backups: recovery.NewAutoBackups(cfg.Backups, cfg.DataRoot, cfg.Hostname, cfg.Version, cfg.Log),
+		backups: cfg.backups,
 	}
 	m, err := s.load(ctx, nil)
 	if errors.Is(err, errInactive) {

@@ -48,7 +48,7 @@ func (s *membership) Recover(ctx context.Context, req *skepv1.RecoverRequest, is
 	if refusal != "" && !req.GetDryRun() {
 		return nil, model.Errorf(model.Precondition, "%s", refusal)
 	}
-	if err := s.prepareState(saved.Info, saved.State); err != nil {
+	if err := prepareState(saved.Info, saved.State); err != nil {
 		return nil, err
 	}
 	plan, err := target.Plan(ctx, saved, s.listBackups, rand.Reader, time.Now())

@@ -152,7 +152,7 @@ func (c *observationCache) ask() *skepv1.Observations {
 	defer cancel()
 	observed, err := skepv1.NewInsightClient(role.route()).Observe(ctx, new(skepv1.ObserveRequest))
 	if err != nil {
-		return nil // the leader is of an older version, or just changing
+		return nil // the leader is just changing
 	}
 	return observed
 }

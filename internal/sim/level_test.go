@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,62 +35,145 @@ func (m *machine) replaceProgram(level feature.Level) {
 	m.start()
 }
 
-// A swarm is upgraded manager by manager, then one is downgraded. The swarm writes newer records only after the last
-// upgrade. The outdated manager reports that, stops, and recovers when upgraded again.
-func TestManagersOfTwoVersions(t *testing.T) {
-	slow.Skip(t)
-	const old, newer = feature.LevelNewest, feature.LevelNewest + 1
-	inWorld(t, 71, 4, func(w *world) {
-		w.initSwarm(3)
-		web := w.mustCreate(service("web", 4))
-		w.await("it runs on the old level", time.Minute, func() error { return errors.Join(w.converged(), w.hasLevel(old)()) })
-		for _, m := range w.machines[:2] {
-			m.replaceProgram(newer)
-			w.await("the upgraded manager is back", time.Minute, w.nodesReady)
-		}
-		w.leader().halt() // another one takes over, whatever its version
-		w.sleep(3 * time.Second)
-		if err := w.hasLevel(old)(); err != nil {
-			t.Errorf("the level does not wait for the last manager: %v", err)
-		}
-		for _, m := range w.machines[:3] {
-			if !m.running() {
+// previousSwarm starts a swarm of the previous release with a fenced service on its last machine, and another service.
+// It returns the tasks.
+func (w *world) previousSwarm(managers int) map[string]string {
+	w.withKeepers()
+	for _, m := range w.machines {
+		m.replaceProgram(feature.LevelPrevious)
+	}
+	w.initSwarm(managers)
+	w.createOn(w.machines[len(w.machines)-1], fence(service(fencedName, 1)))
+	w.mustCreate(service("web", 4))
+	w.await("the services run", time.Minute, func() error { return errors.Join(w.converged(), w.hasLevel(feature.LevelPrevious)()) })
+	return w.ids()
+}
+
+// upgrade replaces the program of a machine, and waits for all nodes.
+func (w *world) upgrade(m *machine) {
+	m.replaceProgram(feature.LevelNewest)
+	w.sleep(3 * time.Second)
+	w.await("the upgraded node is back", time.Minute, w.nodesReady)
+}
+
+func (m *machine) setAutoPrune(on bool) error {
+	return m.call("POST", "/skep/v1/disks/auto-prune", map[string]bool{"on": on}, nil)
+}
+
+// No way of upgrading the managers replaces a task, or outlasts the lease of a fenced one.
+func TestUpgradeKeepsTasks(t *testing.T) {
+	ways := map[string]func(w *world, managers []*machine){
+		"one by one": func(w *world, managers []*machine) {
+			for _, m := range managers {
+				w.upgrade(m)
+			}
+		},
+		"together": func(_ *world, managers []*machine) {
+			for _, m := range managers {
+				m.halt()
+			}
+			for _, m := range managers {
+				m.level = feature.LevelNewest
 				m.start()
 			}
+		},
+	}
+	for name, way := range ways {
+		for managers := 1; managers <= slow.Pick(3, 2); managers++ {
+			t.Run(fmt.Sprint(managers, " managers ", name), func(t *testing.T) {
+				inWorld(t, 71, managers+1, func(w *world) {
+					before := w.previousSwarm(managers)
+					way(w, w.machines[:managers])
+					w.await("the state is migrated", time.Minute, w.hasLevel(feature.LevelNewest))
+					w.sleep(2 * time.Minute)
+					w.wantSame("the upgrade", before)
+					w.check(w.machines[0].setAutoPrune(false))
+					if managers != 2 { // which is a problem by itself
+						w.await("a worker of the previous release is no problem", time.Minute, w.allClear)
+					}
+				})
+			})
 		}
-		last := w.machines[2]
-		last.replaceProgram(newer)
-		w.await("the level rises", time.Minute, func() error { return errors.Join(w.nodesReady(), w.hasLevel(newer)()) })
+	}
+}
 
-		last.replaceProgram(old)
-		w.await("the outdated manager reports that", time.Minute, func() error {
-			var info struct{ Swarm swarm.Info }
-			if err := last.call("GET", "/info", nil, &info); err != nil {
-				return err
-			}
-			if info.Swarm.LocalNodeState != swarm.LocalNodeStateError || !strings.Contains(info.Swarm.Error, "too old") {
-				return fmt.Errorf("%s: %s", info.Swarm.LocalNodeState, info.Swarm.Error)
+// While an older manager can lead, it does. One that misses the migration takes no part until it is upgraded.
+func TestOlderManagerLeads(t *testing.T) {
+	inWorld(t, 72, 4, func(w *world) {
+		before := w.previousSwarm(3)
+		last := w.leader()
+		upgraded := slices.DeleteFunc(slices.Clone(w.machines[:3]), func(m *machine) bool { return m == last })
+		for _, m := range upgraded {
+			w.upgrade(m)
+		}
+		w.stays("the level waits for the last manager", 30*time.Second, w.hasLevel(feature.LevelPrevious))
+		if err := upgraded[0].setAutoPrune(false); err == nil || !strings.Contains(err.Error(), "upgrade "+last.name) {
+			w.t.Errorf("a change on an upgraded manager: %v", err)
+		}
+		upgraded[0].must("POST", "/configs/create", swarm.ConfigSpec{Annotations: swarm.Annotations{Name: "c"}, Data: []byte("a")}, nil)
+
+		last.halt()
+		w.await("the upgraded quorum migrates", time.Minute, w.hasLevel(feature.LevelNewest))
+		w.check(upgraded[0].setAutoPrune(false))
+		last.start()
+		w.await("the older manager reports that it is too old", time.Minute, func() error {
+			if info := last.local(); info.LocalNodeState != swarm.LocalNodeStateError || !strings.Contains(info.Error, "Skep 1.3.0 or newer") {
+				return fmt.Errorf("%s: %s", info.LocalNodeState, info.Error)
 			}
 			return nil
 		})
-		written := w.writeConfigs("c", 60) // more than the log keeps: it needs a snapshot afterwards
-		w.await("the tasks run, also on the old manager", time.Minute, func() error {
-			tasks, err := w.tasks(web) // the old manager does not answer that
-			running := 0
-			for _, task := range tasks {
-				if task.Status.State == swarm.TaskStateRunning && task.DesiredState == swarm.TaskStateRunning {
-					running++
-				}
+		w.await("status names it", time.Minute, w.names("on manager "+last.name+" is too old"))
+		w.upgrade(last)
+		w.wantSame("the upgrade", before)
+		w.await("nothing is wrong", time.Minute, w.allClear)
+	})
+}
+
+// One upgraded manager of three is no quorum, so it must not migrate, whichever of the others is away.
+func TestUpgradedMinorityHandsOver(t *testing.T) {
+	inWorld(t, 73, 4, func(w *world) {
+		w.previousSwarm(3)
+		upgraded := w.machines[2]
+		w.upgrade(upgraded)
+		for range slow.Pick(10, 3) {
+			gone := w.leader()
+			gone.halt()
+			w.sleep(5 * time.Second)
+			if leader := w.leader(); leader == upgraded {
+				w.t.Fatal("the upgraded manager keeps the leadership")
 			}
-			if running != 4 {
-				return fmt.Errorf("%d of 4 run: %w", running, err)
-			}
-			return nil
-		})
-		last.replaceProgram(newer)
-		w.await("it is back after its upgrade", time.Minute, func() error { return errors.Join(w.nodesReady(), written(), w.converged()) })
-		w.machines[0].halt()
-		w.await("the others have all records", time.Minute, written)
-		w.machines[0].start()
+			w.check(w.hasLevel(feature.LevelPrevious)())
+			gone.start()
+			w.sleep(15 * time.Second)
+		}
+	})
+}
+
+// Demoting the last older manager completes an upgrade, although it leads and is half of the quorum.
+func TestDemotionCompletesUpgrade(t *testing.T) {
+	inWorld(t, 74, 3, func(w *world) {
+		before := w.previousSwarm(2)
+		w.upgrade(w.machines[1])
+		w.check(newUser(w, 0).changeNode(w.machines[0], func(s *swarm.NodeSpec) { s.Role = swarm.NodeRoleWorker }))
+		w.await("the state is migrated", time.Minute, w.hasLevel(feature.LevelNewest))
+		w.await("nothing is wrong", time.Minute, w.allClear)
+		w.wantSame("the demotion", before)
+	})
+}
+
+func TestOutdatedWorker(t *testing.T) {
+	inWorld(t, 75, 2, func(w *world) {
+		w.initSwarm(1)
+		worker := w.machines[1]
+		w.createOn(worker, service("web", 1))
+		before := w.ids()
+		worker.replaceProgram(feature.LevelPrevious - 1)
+		w.await("status names it", time.Minute, w.names("on worker "+worker.name+" is too old"))
+		w.wantSame("the old version", before)
+		w.mustCreate(service("new", 4))
+		w.await("new tasks avoid it", time.Minute, w.converged)
+		w.check(w.onlyOn("web", worker)())
+		w.upgrade(worker)
+		w.await("nothing is wrong", time.Minute, w.allClear)
 	})
 }

@@ -55,7 +55,7 @@ var volumeMutants = []mutant{
 	{"tasks follow", "to the protected volume", []edit{
 		{"core/volumes/choose.go", "if hasReplicas && !anyOn(", "if true || hasReplicas && !anyOn("},
 	}},
-	{"state restore", "starts without", []edit{{"control/statebackup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
+	{"state restore", "starts without", []edit{{"control/statebackup/volumes.go", "err := volumes.MarkRestored(tx, random);", "err := error(nil);"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
 	{"status", "copies of", []edit{{"core/volumes/findings.go", "rs.splits(r), rs.unused(r)", "rs.unused(r)"}}},
 	{"last copy", "has the last copy", []edit{{"core/standby/lastcopy.go", " || !model.NodeReady(s.Node(source.GetNodeId()))", " || !model.NodeReady(s.Node(b.GetNodeId()))"}}},

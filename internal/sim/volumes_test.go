@@ -318,7 +318,7 @@ func TestVolumeWithoutStay(t *testing.T) {
 
 // A restore removes the managers. A database whose volume is on one of them must not start with an empty one.
 func TestRestoreKeepsVolumeRecords(t *testing.T) {
-	for _, level := range []feature.Level{feature.LevelPolicies, feature.LevelSafety} {
+	for _, level := range []feature.Level{feature.LevelPrevious, feature.LevelNewest} {
 		t.Run(fmt.Sprint("backup of level ", level), func(t *testing.T) {
 			inWorld(t, 85, 2, func(w *world) {
 				first, home := w.machines[0], w.machines[1]
@@ -360,25 +360,6 @@ func (m *machine) plainBackup() []byte {
 	backup, err := io.ReadAll(r)
 	m.w.check(err)
 	return backup
-}
-
-// Tasks that ran before the swarm kept records get one when the last manager is upgraded.
-func TestUpgradeRecordsVolumes(t *testing.T) {
-	inWorld(t, 86, 2, func(w *world) {
-		manager, home := w.machines[0], w.machines[1]
-		manager.replaceProgram(feature.LevelPolicies)
-		w.initSwarm(1)
-		id := w.createOn(home, database("db", volumespec.StayLabel))
-		before := w.ids()
-		manager.replaceProgram(0)
-		w.sleep(time.Minute)
-		w.wantSame("the upgrade", before)
-		w.check(w.any("DELETE", "/services/"+id, nil, nil))
-		w.sleep(5 * time.Second)
-		home.must("DELETE", "/volumes/db", nil, nil)
-		w.mustCreate(database("db", volumespec.StayLabel))
-		w.stays("the record has the id of the volume that was deleted", 30*time.Second, w.onlyOn("db", nil))
-	})
 }
 
 // A fenced service is removed and created again while its task's node is unreachable. The world checks that no two

@@ -5,9 +5,7 @@ import (
 	"path"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -30,7 +28,7 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && policy.SameProgram(old.GetSpec(), spec):
 		return nil
 	}
-	if err := checkSocketSupport(s, was, is, spec); err != nil {
+	if err := checkSocketSupport(is, spec); err != nil {
 		return err
 	}
 	who := wire.PrincipalOf(ctx)
@@ -53,7 +51,7 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 }
 
 // checkSocketSupport rejects a socket that could not work.
-func checkSocketSupport(s *store.Snapshot, was, is apigrant.Grant, spec *api.ServiceSpec) error {
+func checkSocketSupport(is apigrant.Grant, spec *api.ServiceSpec) error {
 	if is.Level == apigrant.None {
 		return nil
 	}
@@ -63,8 +61,5 @@ func checkSocketSupport(s *store.Snapshot, was, is apigrant.Grant, spec *api.Ser
 				spec.GetAnnotations().GetName(), apigrant.Label, apigrant.Path, m.GetTarget())
 		}
 	}
-	if is.Equal(was) {
-		return nil
-	}
-	return featurelevel.Require(s, feature.LevelTeams, "API sockets for tasks (label "+apigrant.Label+")")
+	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -40,11 +39,7 @@ type socketSwarm struct {
 func newSocketSwarm(t *testing.T) (s socketSwarm, anna context.Context) {
 	t.Helper()
 	anna, o, state := fixture.Teams(t)
-	s = socketSwarm{t, o, state}
-	_, err := o.CreateService(anna, &api.CreateServiceRequest{Spec: fixture.Spec("shop_ci", socket("viewer", ""))})
-	s.want(err, "not all managers of the swarm know API sockets")
-	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelTeams, "") })
-	return s, anna
+	return socketSwarm{t, o, state}, anna
 }
 
 func (s socketSwarm) want(err error, text string) {

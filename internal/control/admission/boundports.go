@@ -46,20 +46,16 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 // cannotBind explains why the swarm cannot bind ports of a mode to addresses, and what to do; it returns "" if it
 // can. In host mode the scheduler skips the nodes that cannot.
 func cannotBind(s *store.Snapshot, mode api.PortConfig_PublishMode) string {
-	version := feature.SinceVersion(feature.LevelHosts)
-	if !s.Allows(feature.LevelHosts) {
-		return "not all managers run Skep " + version + " or later: upgrade them first"
-	}
 	if mode == api.PortConfig_HOST {
 		return ""
 	}
 	for n := range s.Nodes() {
 		switch d := n.GetDescription(); {
-		case d.GetEngine() == nil || netspec.BindsPorts(d) || n.GetStatus().GetState() == api.NodeStatus_DOWN:
+		case d.GetEngine() == nil || feature.Supported(d) || n.GetStatus().GetState() == api.NodeStatus_DOWN:
 		case model.Foreign(d):
 			return "node " + d.GetHostname() + " runs Docker Engine, which cannot do that: publish the port in host mode, or remove the node"
 		default:
-			return "node " + d.GetHostname() + " runs a version of Skep before " + version + ": upgrade it, or publish the port in host mode"
+			return feature.Lacks(n).Error() + ", or publish the port in host mode"
 		}
 	}
 	return ""

@@ -28,38 +28,33 @@ func TestBoundPorts(t *testing.T) {
 		return n
 	}
 	for name, c := range map[string]struct {
-		level         feature.Level
 		worker, value string
 		mode          api.PortConfig_PublishMode
 		code          codes.Code
 		text          string
 	}{
-		"all nodes can": {feature.LevelHosts, "6", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.OK, ""},
-		"an older manager": {
-			feature.LevelSafety, "6", "5432=127.0.0.1", api.PortConfig_HOST, codes.FailedPrecondition, prefix + "not all managers …",
-		},
-		"an older worker": {
-			feature.LevelHosts, "5", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition,
-			prefix + "node n2 runs a version of Skep before 0.7.0…",
+		"all nodes can": {"22", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.OK, ""},
+		"an outdated worker": {
+			"21", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition,
+			prefix + "node n2 runs Skep of an unknown version, which is too old…",
 		},
 		"Docker Engine": {
-			feature.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition, prefix + "node n2 runs Docker Engine…",
+			"", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition, prefix + "node n2 runs Docker Engine…",
 		},
-		"host mode beside it": {feature.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_HOST, codes.OK, ""},
+		"host mode beside it": {"", "5432=127.0.0.1", api.PortConfig_HOST, codes.OK, ""},
 		"the target port": {
-			feature.LevelHosts, "6", "80=127.0.0.1", api.PortConfig_INGRESS, codes.InvalidArgument,
+			"22", "80=127.0.0.1", api.PortConfig_INGRESS, codes.InvalidArgument,
 			"service web: label skep.publish.address names the port 80/tcp, …",
 		},
 		"a name": {
-			feature.LevelHosts, "6", "5432=localhost", api.PortConfig_INGRESS, codes.InvalidArgument,
+			"22", "5432=localhost", api.PortConfig_INGRESS, codes.InvalidArgument,
 			`service web: label skep.publish.address: "5432=localhost": …`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ingress := fixture.Overlay("in", "ingress")
 			ingress.Spec.Ingress = true
-			o, state := fixture.NewOps(t, nil, fixture.Cluster(), ingress, node("2", c.worker))
-			fixture.RaiseLevel(t, state, c.level)
+			o, _ := fixture.NewOps(t, nil, fixture.Cluster(), ingress, node("2", c.worker))
 			_, err := o.CreateService(t.Context(),
 				&api.CreateServiceRequest{Spec: fixture.Spec("web", fixture.WithPorts(fixture.Port(c.mode, 5432, 80)), boundTo(c.value))})
 			fixture.WantStatus(t, err, c.code, c.text)
@@ -70,7 +65,6 @@ func TestBoundPorts(t *testing.T) {
 		ingress.Spec.Ingress = true
 		o, state := fixture.NewOps(t, nil, fixture.Cluster(), ingress, node("2", ""),
 			fixture.Service("id", "web", published, boundTo("5432=127.0.0.1")))
-		fixture.RaiseLevel(t, state, feature.LevelHosts)
 		_, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
 			ServiceId: "id", ServiceVersion: fixture.Version(t, state, model.Services, "id"),
 			Spec: fixture.Spec("web", published, boundTo("5432=10.0.0.5")),

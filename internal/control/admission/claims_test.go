@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -27,7 +26,6 @@ import (
 func newTeams(t *testing.T) (s socketSwarm, anna, bert context.Context) {
 	t.Helper()
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	s = socketSwarm{t, o, state}
 	n := fixture.SkepNode("n2", api.NodeRole_WORKER, "", "")
 	n.Description.Engine.Labels[ports.DaemonLabel] = "8443"

@@ -2,16 +2,13 @@ package admission
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -115,14 +112,6 @@ func validateClusterMount(m *api.Mount) error {
 		return model.Invalidf("mount %s: a mount of type cluster has no options: set them when you create the volume", m.GetTarget())
 	}
 	return nil
-}
-
-// checkClusterMounts refuses the first cluster mount of a service while a manager could not schedule it.
-func checkClusterMounts(_ context.Context, s *store.Snapshot, old, service *api.Service) error {
-	if !volumespec.HasClusterMount(service.GetSpec().GetTask()) || volumespec.HasClusterMount(old.GetSpec().GetTask()) {
-		return nil
-	}
-	return featurelevel.Require(s, feature.LevelStorage, "the cluster volumes of service "+model.NameOf(service))
 }
 
 // clusterMountWarnings warns of mounts for which no volume exists, and of replicas that cannot share their volume.

@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -43,9 +41,6 @@ func checkInternet(_ context.Context, s *store.Snapshot, e model.Event) error {
 
 // checkInternetReady says why an existing swarm cannot take netspec.InternetLabel.
 func checkInternetReady(s *store.Snapshot) error {
-	if err := featurelevel.Require(s, feature.LevelProjects, "the label "+netspec.InternetLabel); err != nil {
-		return err
-	}
 	var names []string
 	for n := range s.Networks() {
 		if lacksWireGuard(n) {

@@ -6,7 +6,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -19,7 +18,7 @@ func internetCluster() *api.Cluster {
 	return c
 }
 
-func TestInternetLabelNeedsLevelAndWireGuard(t *testing.T) {
+func TestInternetLabelNeedsWireGuard(t *testing.T) {
 	objects := []model.Object{fixture.Cluster(), fixture.Overlay("clear", "clear")}
 	for _, how := range []string{netspec.ESP, netspec.WireGuard} {
 		n := fixture.Overlay(how, how)
@@ -34,8 +33,6 @@ func TestInternetLabelNeedsLevelAndWireGuard(t *testing.T) {
 		})
 		return err
 	}
-	fixture.WantStatus(t, label(), codes.FailedPrecondition, "not all managers …")
-	fixture.RaiseLevel(t, state, feature.LevelProjects)
 	fixture.WantStatus(t, label(), codes.FailedPrecondition,
 		"a swarm that spans the Internet needs WireGuard on every overlay network: first recreate clear, esp with …")
 	for _, id := range []string{"clear", netspec.ESP} {

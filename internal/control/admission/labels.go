@@ -77,7 +77,7 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	}
 	if value, ok := a.GetLabels()[netspec.EgressAlias]; ok && value != a.GetLabels()[netspec.EgressLabel] &&
 		(value != before[netspec.EgressAlias] || a.GetLabels()[netspec.EgressLabel] != before[netspec.EgressLabel]) {
-		return model.Invalidf("service %s: label %s has no effect when set through a manager with an older version: upgrade it, or write %s",
+		return model.Invalidf("service %s: label %s differs from %s, which takes effect: set only one of them",
 			a.GetName(), netspec.EgressAlias, netspec.EgressLabel)
 	}
 	// A misplaced network restriction or secret variable is refused, where other misplaced labels only draw a warning.

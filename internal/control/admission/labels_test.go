@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -54,7 +53,6 @@ func TestStoredBadLabelValueBlocksNoChange(t *testing.T) {
 
 func TestReturnToRevisionWithBadLabelValue(t *testing.T) {
 	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fixture.WithLabel(volumespec.FenceLabel, "yes")))
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	if _, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
 		ServiceId: "id", ServiceVersion: fixture.Version(t, state, model.Services, "id"),
 		Spec: fixture.Spec("db", fixture.WithLabel(volumespec.FenceLabel, "true")),

@@ -6,9 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
@@ -30,10 +28,6 @@ func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Servic
 	if why == unsuitable(old) {
 		why = ""
 	}
-	if why == "" && asksToRerun(service) && !asksToRerun(old) && !s.Allows(feature.LevelRecovery) {
-		why = "label " + workload.RollbackLabel + "=" + history.RollbackRerun + " needs Skep " + feature.SinceVersion(feature.LevelRecovery) +
-			" on every manager: upgrade them"
-	}
 	if why == "" && affinity.Labeled(service) && !sameLabels(old, service, workload.WithLabel, workload.ApartLabel, stackname.Label) {
 		if err := affinity.Check(s, service); err != nil {
 			why = err.Error()
@@ -43,10 +37,6 @@ func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Servic
 		return model.Invalidf("service %s: %s", model.NameOf(service), why)
 	}
 	return nil
-}
-
-func asksToRerun(service *api.Service) bool {
-	return service.GetSpec().GetAnnotations().GetLabels()[workload.RollbackLabel] == history.RollbackRerun
 }
 
 func sameLabels(a, b *api.Service, keys ...string) bool {
@@ -114,15 +104,13 @@ func moveWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	return list
 }
 
-// checkDrain refuses a paced drain that an older leader would carry out at once.
-func checkDrain(_ context.Context, s *store.Snapshot, e model.Event) error {
+// checkDrain refuses a drain label that `skep drain` has not set.
+func checkDrain(_ context.Context, _ *store.Snapshot, e model.Event) error {
 	old, _ := e.Old.(*api.Node)
 	n, _ := e.New.(*api.Node)
 	switch drain := nodespec.DrainOf(n); drain {
-	case "", nodespec.DrainOf(old):
+	case "", nodespec.DrainOf(old), nodespec.DrainPaced, nodespec.DrainForced:
 		return nil
-	case nodespec.DrainPaced, nodespec.DrainForced:
-		return featurelevel.Require(s, feature.LevelWorkloads, "paced drains")
 	default:
 		return model.Invalidf("node %s: label %s is set by `skep drain`: remove it", model.NodeName(n), nodespec.DrainLabel)
 	}

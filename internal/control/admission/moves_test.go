@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -33,8 +32,7 @@ func TestLabelsThatContradictTheirService(t *testing.T) {
 		`"shop/db" is not the name`:           {fixture.WithLabel(workload.WithLabel, "shop/db")},
 		"skep.min-ready=50% must be a number": {fixture.WithLabel(workload.MinReadyLabel, "50%")},
 	} {
-		o, state := fixture.NewOps(t, nil, fixture.Cluster())
-		fixture.RaiseLevel(t, state, feature.LevelNewest)
+		o, _ := fixture.NewOps(t, nil, fixture.Cluster())
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("web", edits...)})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -5,9 +5,6 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -27,41 +24,15 @@ func ValidateClosed(spec *api.NetworkSpec) error {
 	return nil
 }
 
-// AwaitNetPolicy waits until all managers know the labels of network policies, if there are any.
-func AwaitNetPolicy(ctx context.Context, state replica.State, a *api.Annotations) {
-	for _, l := range []string{netspec.ClosedLabel, netspec.ReachLabel, netspec.EgressLabel} {
-		if a.GetLabels()[l] != "" {
-			featurelevel.Await(ctx, state, feature.LevelPolicies)
-			return
-		}
+// checkEgress rejects a restriction of egress that cannot be enforced.
+func checkEgress(_ context.Context, s *store.Snapshot, _, service *api.Service) error {
+	spec := service.GetSpec()
+	isHost := func(a *api.NetworkAttachmentConfig) bool {
+		return s.Network(a.GetTarget()).GetSpec().GetAnnotations().GetName() == "host"
 	}
-}
-
-// checkNetPolicy rejects network policies that not all managers support, and those that cannot be enforced.
-// It checks one event of a write.
-func checkNetPolicy(_ context.Context, s *store.Snapshot, e model.Event) error {
-	switch now := e.New.(type) {
-	case *api.Network:
-		old, _ := e.Old.(*api.Network)
-		if netspec.Closed(now) && !netspec.Closed(old) {
-			return featurelevel.Require(s, feature.LevelPolicies, "closed networks")
-		}
-	case *api.Service:
-		old, _ := e.Old.(*api.Service)
-		labels, before := now.GetSpec().GetAnnotations().GetLabels(), old.GetSpec().GetAnnotations().GetLabels()
-		for _, l := range []string{netspec.ReachLabel, netspec.EgressLabel} {
-			if labels[l] != "" && before[l] == "" {
-				if err := featurelevel.Require(s, feature.LevelPolicies, "the label "+l); err != nil {
-					return err
-				}
-			}
-		}
-		if labels[netspec.EgressLabel] != "" && slices.ContainsFunc(model.NetworksOf(now.GetSpec()), func(a *api.NetworkAttachmentConfig) bool {
-			return s.Network(a.GetTarget()).GetSpec().GetAnnotations().GetName() == "host"
-		}) {
-			return model.Invalidf("service %s: label %s has no effect on the host network: remove the label or use another network",
-				now.GetSpec().GetAnnotations().GetName(), netspec.EgressLabel)
-		}
+	if spec.GetAnnotations().GetLabels()[netspec.EgressLabel] != "" && slices.ContainsFunc(model.NetworksOf(spec), isHost) {
+		return model.Invalidf("service %s: label %s has no effect on the host network: remove the label or use another network",
+			model.NameOf(service), netspec.EgressLabel)
 	}
 	return nil
 }

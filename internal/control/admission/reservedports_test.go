@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -69,7 +68,6 @@ func TestStoredReservedPortBlocksNoChange(t *testing.T) {
 
 func TestOnlyAdminsPublishPortsOfWebUI(t *testing.T) {
 	operator, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	publish := func(ctx context.Context, port, replicas uint32) error {
 		_, err := o.UpdateService(ctx, &api.UpdateServiceRequest{
 			ServiceId: "s1", ServiceVersion: fixture.Version(t, state, model.Services, "s1"),

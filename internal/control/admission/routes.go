@@ -55,7 +55,7 @@ func checkServiceRoutes(ctx context.Context, s *store.Snapshot, old, service *ap
 func yieldsTo(s *store.Snapshot, service *api.Service) func(*api.Service) bool {
 	d := deployments.Records().Get(s, stackname.FromLabel(service.GetSpec().GetAnnotations()))
 	isDeployed := d != nil && d.GetEnded() == nil && !deployments.Omits(d, service)
-	if !isDeployed || !gitsource.TakesRoutes(s, d.GetStack(), d.GetPerson().GetWho(), d.GetOptions().GetPrune()) {
+	if !isDeployed || !gitsource.TakesRoutes(d.GetStack(), d.GetPerson().GetWho(), d.GetOptions().GetPrune()) {
 		return nil
 	}
 	return func(other *api.Service) bool { return deployments.Omits(d, other) }

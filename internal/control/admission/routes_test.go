@@ -15,7 +15,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -38,7 +37,6 @@ func newRouteSwarm(t *testing.T) (s routeSwarm, anna context.Context) {
 		return tx.Create(n)
 	})
 	s.want(s.create(t.Context(), "wiki_web", routed("wiki.test")), "needs the HTTPS router: an admin can run `skep https enable`")
-	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "") })
 	s.store(func(tx *store.Tx) error {
 		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpPort: 8080, HttpsPort: 443})
 	})

@@ -6,7 +6,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -31,10 +30,6 @@ func TestSecretVariables(t *testing.T) {
 		})
 		return err
 	}
-	fixture.RaiseLevel(t, state, feature.LevelStandby)
-	fixture.WantStatus(t, update("web", label("PASSWORD=key"), secret), codes.FailedPrecondition,
-		"not all managers of the swarm know the label skep.secret.env of service web: upgrade …")
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	fixture.WantStatus(t, update("web", label("PASSWORD=key"), secret), codes.OK, "")
 
 	misplaced := fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{secretenv.Label: "PASSWORD"} })

@@ -19,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -99,7 +98,6 @@ func TestNothingIsAllowedInSteps(t *testing.T) {
 	slow.Skip(t)
 	t.Parallel()
 	ctx, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	policy, err := policyfile.Parse("policy", []byte(strictPolicy))
 	if err == nil {
 		_, err = teamadmin.New(state, rand.Reader).ApplyPolicy(t.Context(), policy)

@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -93,9 +92,6 @@ func backupFault(s *store.Snapshot, service *api.Service) string {
 	spec := service.GetSpec()
 	labels, hasAll := backups.Labels(spec.GetAnnotations().GetLabels()), backups.AllTarget(s) != nil
 	switch {
-	case labels[volumespec.BackupLabel] == volumespec.BackupOff && !s.Allows(feature.LevelRecovery):
-		return "label " + volumespec.BackupLabel + "=off needs Skep " + feature.SinceVersion(feature.LevelRecovery) +
-			" on every manager: upgrade them"
 	case labels[volumespec.BackupLabel] == volumespec.BackupOff, !backups.Labeled(service) && !backups.HasSettings(labels):
 		return ""
 	case hasAll:

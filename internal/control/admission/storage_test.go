@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -18,7 +17,6 @@ import (
 
 func TestBackupLabels(t *testing.T) {
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	s := socketSwarm{t, o, state}
 	backedUp := func(spec *api.ServiceSpec) {
 		spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: "0 3 * * *"}
@@ -50,7 +48,6 @@ func TestBackupLabels(t *testing.T) {
 		fixture.WithLabel(backups.TargetLabel, "nas"), fixture.WithLabel(volumespec.BeforeDeployLabel, "true"),
 		fixture.WithLabel(stackname.Label, "shop"),
 	}
-	fixture.RaiseLevel(t, state, feature.LevelRecovery)
 	update("needs backups of the service", append(before, fixture.WithLabel(volumespec.BackupLabel, volumespec.BackupOff))...)
 	update("only to the services of a stack", before[:2]...)
 	update("", before...)

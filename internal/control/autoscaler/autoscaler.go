@@ -22,7 +22,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
@@ -131,9 +130,6 @@ func (a *Autoscaler) Run(ctx context.Context) error {
 // decide scales the services of one round.
 func (a *Autoscaler) decide(ctx context.Context, round sampler.Round) error {
 	s, now := a.cfg.State.View(), time.Now()
-	if !s.Allows(feature.LevelWorkloads) {
-		return nil
-	}
 	next := make(map[string]*decision, len(round))
 	var steps []*step
 	for _, id := range slices.Sorted(maps.Keys(round)) {
@@ -175,7 +171,7 @@ func (a *Autoscaler) wake(ctx context.Context) error {
 	awaited := maps.Clone(a.awaited)
 	a.mu.Unlock()
 	s := a.cfg.State.View()
-	if len(awaited) == 0 || !s.Allows(feature.LevelWorkloads) {
+	if len(awaited) == 0 {
 		return nil
 	}
 	routing, steps := routes.Routing(routes.Settings().Get(s)), map[string]*step{}

@@ -19,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/limits"
@@ -58,7 +57,6 @@ func run(t *testing.T, label string, test func(*rig)) {
 		r := &rig{T: t, rounds: make(chan sampler.Round)}
 		r.ops, r.state = fixture.NewOps(t, nil, fixture.Cluster(), fixture.Overlay("net", "net"), router,
 			fixture.Node("worker", api.NodeRole_WORKER, api.NodeStatus_READY))
-		fixture.RaiseLevel(t, r.state, feature.LevelNewest)
 		r.write(func(tx *store.Tx) error {
 			return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpPort: 80, HttpsPort: 443})
 		})

@@ -24,7 +24,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
@@ -65,7 +64,6 @@ func inWorld(t *testing.T, test func(w *world)) {
 			Engine: &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}},
 		}
 		w := &world{t: t, state: fixture.NewState(t, fixture.Cluster(), node, fixture.Overlay("net", "net")), ca: newFakeAuthority(t), zone: map[string][]dns.RR{}}
-		fixture.RaiseLevel(t, w.state, feature.LevelNewest)
 		w.admin, w.ca.validate, w.stop = httpsadmin.New(w.state, rand.Reader), w.validate, func() {}
 		// Package acme caches directories by URL.
 		w.enable(&skepv1.EnableHTTPSRequest{Directory: new("https://" + rand.Text() + ".example/directory"), Resolver: new("192.0.2.53")})
@@ -151,8 +149,7 @@ func (w *world) served(name string) (*x509.Certificate, string) {
 
 // responses returns what routers answer to HTTP-01 challenges.
 func (w *world) responses() map[string]string {
-	responses, _ := certs.HTTPResponses(w.state.View(), routes.ServedHosts(w.state.View()))
-	return responses
+	return certs.HTTPResponses(w.state.View(), routes.ServedHosts(w.state.View()))
 }
 
 // valid returns the certificate of a host, and fails the test unless clients accept it.

@@ -15,12 +15,10 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -104,9 +102,6 @@ func (c *Copier) Keep(ctx context.Context, req *skepv1.KeepImageRequest) (*skepv
 		nodeID = holder
 	}
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		if !tx.Snapshot().Allows(feature.LevelClients) {
-			return model.Errorf(model.Precondition, "not all managers support images without a registry: upgrade those that `skep status` names")
-		}
 		if req.GetInRegistry() {
 			return imagecopies.Forget(tx, c.cfg.Random, []string{req.GetDigest()})
 		}
@@ -127,7 +122,8 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	if req.GetReferenced() {
 		autoPrune, _ := imagecopies.AutoPrune(s)
 		return &skepv1.NeededImagesResponse{
-			Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true, AutoPrune: autoPrune, PruneEarly: releasedefaults.Adopted(s),
+			Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true, AutoPrune: autoPrune,
+			PruneEarly: true, // for the workers of 1.2.0
 		}, nil
 	}
 	resp := new(skepv1.NeededImagesResponse)

@@ -24,7 +24,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -69,7 +68,7 @@ func newRig(t *testing.T, has ...string) *rig {
 				return err
 			}
 		}
-		return tx.RaiseLevel(rand.Reader, feature.LevelClients, "0.4.0")
+		return nil
 	})
 	return r
 }

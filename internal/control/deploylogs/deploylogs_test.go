@@ -14,7 +14,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -52,7 +51,6 @@ func TestLogsAreEncryptedAndReadByOtherManagers(t *testing.T) {
 
 func TestPrune(t *testing.T) {
 	state, s := fixture.NewState(t), &Store{NodeID: "m1", Dir: t.TempDir()}
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	oldest, newest, moved, dropped := summary("1"), summary("2"), summary("3"), summary("4")
 	moved.LogNodeId = "m2"
 	for i, d := range []*skepv1.DeploymentSummary{oldest, newest, moved, dropped} {

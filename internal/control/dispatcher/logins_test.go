@@ -6,7 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -28,9 +27,6 @@ func TestCredentialsForNodesThatPull(t *testing.T) {
 	inTerm(t, func(r *rig) {
 		login := func(password string) {
 			r.update(func(tx *store.Tx) error {
-				if err := tx.RaiseLevel(rand.Reader, feature.LevelClients, ""); err != nil {
-					return err
-				}
 				return logins.Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.test", Username: "bee", Password: password})
 			})
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -41,7 +40,7 @@ func withRoute(t *testing.T, test func(routeRig)) {
 			_, r.sessions[node] = r.register(node)
 		}
 		r.update(func(tx *store.Tx) error {
-			errs := []error{tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "")}
+			var errs []error
 			for _, id := range []string{"n1", "n2"} {
 				n := model.Clone(tx.Snapshot().Node(id))
 				n.Description.Engine = &api.EngineDescription{

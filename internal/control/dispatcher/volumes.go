@@ -7,7 +7,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -72,7 +71,8 @@ func (v *nodeVolumes) ReportVolumes(ctx context.Context, req *skepv1.ReportVolum
 		return resp, nil
 	}
 	update, repeat := volumes.Report(s, s.Node(nodeID), req)
-	if resp.Repeat = repeat || !s.Allows(feature.LevelVolumes); update.Empty() && !volumes.Awaited(s, nodeID) {
+	resp.Repeat = repeat
+	if update.Empty() && !volumes.Awaited(s, nodeID) {
 		return resp, nil
 	}
 	_, err = v.cfg.State.Update(ctx, func(tx *store.Tx) error {

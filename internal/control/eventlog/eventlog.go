@@ -17,7 +17,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -96,7 +95,7 @@ func (r *Recorder) Follow(ctx context.Context) {
 
 // Run writes events for one term of leadership.
 func (r *Recorder) Run(ctx context.Context) error {
-	if err := r.awaitLevel(ctx); err != nil {
+	if err := r.awaitName(ctx); err != nil {
 		return err
 	}
 	var watcher sync.WaitGroup
@@ -147,10 +146,10 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 }
 
-// awaitLevel waits until all managers support the timeline, and this one has a name.
-func (r *Recorder) awaitLevel(ctx context.Context) error {
+// awaitName waits until this manager has a name.
+func (r *Recorder) awaitName(ctx context.Context) error {
 	cursor := r.cfg.State.Follow()
-	for !cursor.Snapshot().Allows(feature.LevelEvents) || cursor.Snapshot().Node(r.cfg.NodeID).GetDescription() == nil {
+	for cursor.Snapshot().Node(r.cfg.NodeID).GetDescription() == nil {
 		if _, _, err := cursor.Next(ctx); err != nil {
 			return err
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -39,7 +38,7 @@ func (r *Recorder) watchProblems(ctx context.Context, found chan<- []*skepv1.Eve
 		}
 		s := cursor.Snapshot()
 		idle := !open.Any() && time.Since(changed) > settleTime && time.Since(evaluated) < idleInterval
-		if idle || !s.Allows(feature.LevelSafeguards) {
+		if idle {
 			continue
 		}
 		evaluated = time.Now()

@@ -19,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
-	"github.com/skep-dev/skep/internal/control/features/newdefaults"
 	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/projects"
@@ -27,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/rebalancing"
 	"github.com/skep-dev/skep/internal/control/features/registries"
 	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/control/features/servicedefaults"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
@@ -63,7 +63,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, deployments)
 	skepv1.RegisterDisksServer(s, disks.New(state, rand.Reader))
-	skepv1.RegisterReleaseDefaultsServer(s, newdefaults.New(state, rand.Reader))
+	skepv1.RegisterReleaseDefaultsServer(s, servicedefaults.New(state))
 	skepv1.RegisterFormerManagersServer(s, formermanagers.New(state))
 	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)

@@ -27,7 +27,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
@@ -189,7 +188,7 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 		if !plan.Next.IsZero() {
 			wake = model.Earlier(wake, now.Add(plan.Next.Sub(clock)))
 		}
-		if plan.Ask && s.Allows(feature.LevelWorkloads) {
+		if plan.Ask {
 			task := logins.Given(s, &api.Task{Spec: service.GetSpec().GetTask(), ServiceAnnotations: service.GetSpec().GetAnnotations()})
 			q := question{plan.Record.GetTag(), task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()}
 			if logins.Decode(q.auth) == nil {
@@ -198,9 +197,6 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 			answers[q] = cmp.Or(answers[q], new(answer))
 			checks = append(checks, check{service, plan.Record, answers[q]})
 		}
-	}
-	if !s.Allows(feature.LevelWorkloads) {
-		return wake, nil
 	}
 	f.ask(ctx, answers)
 	for _, c := range checks {

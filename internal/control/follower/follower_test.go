@@ -23,7 +23,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
@@ -119,7 +118,6 @@ func (w *swarm) want(name string, n int, problem string) {
 func newSwarm(t *testing.T, names ...string) *swarm {
 	t.Helper()
 	w := &swarm{t: t, state: fixture.NewState(t, fixture.Cluster()), digest: digest(1)}
-	fixture.RaiseLevel(t, w.state, feature.LevelWorkloads)
 	go func() {
 		if err := New(Config{State: w.state, Registry: w, Log: slog.New(slog.DiscardHandler)}).Run(t.Context()); err != nil {
 			t.Error(err)

@@ -39,7 +39,6 @@ func grown(tb testing.TB, teams int) *store.Snapshot {
 	g.front.Spec.Annotations.Labels = map[string]string{netspec.SharedLabel: "true"}
 	g.front.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "172.30.0.0/16"}}}
 	g.must(g.tx.Create(g.front))
-	g.must(g.tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""))
 	g.must(routes.Settings().Put(g.tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443}))
 	g.must(volumes.SetProtection(g.tx, rand.Reader, true))
 	for i := range 10 {

@@ -149,7 +149,7 @@ func TestOverview(t *testing.T) {
 		p.Cause = p.GetText() // neither has consequences
 	}
 	times := []cmp.Option{
-		protocmp.Transform(), protocmp.IgnoreFields(want, "valid_until"),
+		protocmp.Transform(), protocmp.IgnoreFields(want, "valid_until", "notes"),
 		protocmp.IgnoreFields(new(skepv1.Problem), "since"), protocmp.IgnoreFields(new(skepv1.ServiceOverview), "short_since"),
 	}
 	if diff := cmp.Diff(want, resp, times...); diff != "" {

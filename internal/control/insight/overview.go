@@ -6,23 +6,18 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/upgrade"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // adminProblems returns the problems that this package finds in addition to core/health, for the user that ctx names.
-func adminProblems(ctx context.Context, s *store.Snapshot) (list []*skepv1.Problem) {
-	tooOld := health.Type{Code: problemcode.ManagerTooOld, Severity: health.Impaired, Kind: health.OfManagers}
-	for _, headline := range featurelevel.TooOld(s) {
-		list = append(list, tooOld.Plain(headline, "install the version of the other managers on it, or demote it")...)
-	}
-	return slices.Concat(list, signatures.Problems(s, s.Services()), accounts.Problems(ctx, s))
+func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
+	return slices.Concat(signatures.Problems(s, s.Services()), accounts.Problems(ctx, s))
 }
 
 // Overview summarizes one snapshot for the user that ctx names. Observed may be nil.
@@ -31,7 +26,7 @@ func Overview(ctx context.Context, s *store.Snapshot, membership ops.Membership,
 		State: s, Members: membership.Members(), Voters: membership.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
 		RevealsAdvice: stackvariables.SeesAdvice(ctx, s),
 	}, nowOf(observed))
-	resp.Level = featurelevel.Overview(s)
+	resp.Level = upgrade.Overview(s)
 	return resp
 }
 

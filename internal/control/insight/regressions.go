@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -68,7 +67,7 @@ func (i *Server) markRegressions(ctx context.Context, s *store.Snapshot, stacks 
 		in.Observed.FailingRoutes = i.Responses.Failing()
 	}
 	for _, stack := range stacks {
-		if !s.Allows(feature.LevelRecovery) || !hasFailures(in, stack) {
+		if !hasFailures(in, stack) {
 			continue
 		}
 		for _, d := range deployments.Summaries(s, stack) {

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -99,8 +100,7 @@ func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*s
 	case model.KindOf(err) == model.Unimplemented && model.Foreign(n.GetDescription()):
 		return nil, model.Errorf(model.Unimplemented, "node %s runs Docker Engine, which reports no usage metrics", model.NodeName(n))
 	case model.KindOf(err) == model.Unimplemented:
-		return nil, model.Errorf(model.Unimplemented, "node %s has no usage metrics: it needs version %s of Skep and runs %s",
-			model.NodeName(n), Since, cmp.Or(n.GetDescription().GetEngine().GetEngineVersion(), "an older one"))
+		return nil, feature.Lacks(n)
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 		return nil, model.Errorf(model.Unavailable, "node %s does not answer", model.NodeName(n))
 	default:

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -64,9 +63,6 @@ func newSwarm(t *testing.T) *store.Snapshot {
 			if err := tx.Create(o); err != nil {
 				return err
 			}
-		}
-		if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-			return err
 		}
 		return users.Put(tx, rand.Reader,
 			&skepv1.User{Name: "anna", Role: "viewer", Stacks: []string{"shop"}, Certificates: []*skepv1.UserCertificate{{Digest: "anna"}}})
@@ -189,7 +185,7 @@ func TestAsk(t *testing.T) {
 	}
 	for i, want := range map[int]string{
 		0: "node host-docker runs Docker Engine, which reports no usage metrics", 1: "node host-down is down",
-		4: "node host-old has no usage metrics: it needs version 0.5.0 of Skep and runs 0.4.0",
+		4: "node host-old runs Skep 0.4.0, which is too old for this: upgrade it with `skep nodes upgrade`",
 	} {
 		if got := answer.GetNodes()[i].GetError(); got != want {
 			t.Errorf("%q, want %q", got, want)

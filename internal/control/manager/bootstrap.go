@@ -2,6 +2,7 @@ package manager
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -10,10 +11,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/migrate"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -50,7 +51,6 @@ const (
 // bootstrap creates what every swarm has, each object only if it is missing.
 func (m *Manager) bootstrap(ctx context.Context) error {
 	_, err := m.state.Update(ctx, func(tx *store.Tx) error {
-		founded := tx.Snapshot().Cluster() == nil
 		if m.boot != nil {
 			if err := m.found(tx); err != nil {
 				return err
@@ -69,9 +69,6 @@ func (m *Manager) bootstrap(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := m.settleHeartbeat(tx, founded); err != nil {
-			return err
-		}
 		return m.ensureKeys(tx)
 	})
 	return err
@@ -81,27 +78,7 @@ func (m *Manager) bootstrap(ctx context.Context) error {
 func (m *Manager) found(tx *store.Tx) error {
 	restored := tx.Snapshot().Cluster() != nil
 	if !restored {
-		if err := tx.Create(m.boot.cluster()); err != nil {
-			return err
-		}
-	}
-	if !restored && m.level >= feature.LevelVolumes {
-		if err := volumes.SetProtection(tx, m.random, true); err != nil {
-			return err
-		}
-	}
-	if !restored && m.level >= feature.LevelHomes {
-		if err := volumes.SetWaitAfterNodeRemoval(tx, m.random, true); err != nil {
-			return err
-		}
-	}
-	if !restored && m.level >= feature.LevelSafeguards {
-		if err := imagecopies.SetAutoPrune(tx, m.random, true); err != nil {
-			return err
-		}
-	}
-	if !restored && m.level >= feature.LevelRecovery {
-		if err := releasedefaults.Set(tx, m.random, releasedefaults.Newest); err != nil {
+		if err := m.createCluster(tx); err != nil {
 			return err
 		}
 	}
@@ -136,6 +113,20 @@ func (m *Manager) found(tx *store.Tx) error {
 		spec.DriverConfig.Options[netspec.EncryptionOption] = netspec.FallbackEncryption
 	}
 	return tx.Create(&api.Network{Id: m.newID(), Spec: spec, Ipam: alloc.FirstSubnet(tx.Snapshot().Cluster(), m.boot.HostSubnets)})
+}
+
+// createCluster stores the cluster with its level and its default settings.
+func (m *Manager) createCluster(tx *store.Tx) error {
+	if err := tx.Create(m.boot.cluster()); err != nil {
+		return err
+	}
+	if err := errors.Join(volumes.SetProtection(tx, m.random, true), imagecopies.SetAutoPrune(tx, m.random, true)); err != nil {
+		return err
+	}
+	if m.level < feature.LevelNewest { // a simulation of an earlier release
+		return tx.RaiseLevel(m.random, m.level, "")
+	}
+	return migrate.Skip(tx, m.random)
 }
 
 // cluster makes the cluster object with SwarmKit's defaults.

@@ -23,7 +23,7 @@ func TestGitJobFollowsTheNodesOfItsTeam(t *testing.T) {
 		installGit := func(node int) {
 			s.editNode(nodeID(node), func(n *api.Node) {
 				n.Description.Engine = &api.EngineDescription{
-					Labels: map[string]string{model.GitLabel: "1.1.0", apigrant.NodeLabel: "1", feature.LevelLabel: "21"},
+					Labels: map[string]string{model.GitLabel: "1.1.0", apigrant.NodeLabel: "1", feature.LevelLabel: "23"},
 				}
 			})
 		}
@@ -44,7 +44,6 @@ func TestGitJobFollowsTheNodesOfItsTeam(t *testing.T) {
 				s.Fatalf("%s: the job is %v, with the notes %v\n%s", when, got, notes, s.dump())
 			}
 		}
-		s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 		installGit(0)
 		installGit(1)
 		allow("node.labels.n==1")

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -21,9 +20,6 @@ func TestStoppingTasksCount(t *testing.T) {
 	run(t, 2, func(s *swarm) {
 		four := int64(4)
 		s.update(func(tx *store.Tx) error {
-			if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-				return err
-			}
 			return limits.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &four}})
 		})
 		of := func(id string, replicas uint64, image string) *api.Service {

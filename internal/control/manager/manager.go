@@ -1,7 +1,7 @@
 // Package manager is what a leader runs: the objects every swarm has, one controller
 // for services and nodes (core/orch and core/alloc), one for placement (core/sched),
 // one for rebalancing and affinity (core/moves), the volume records, the network keys,
-// the roles of nodes, and the level of the swarm's records.
+// and the roles of nodes.
 //
 // RunTerm is one term of leadership. Each controller is one goroutine that owns its
 // in-memory state, all of which can be rebuilt from the store. It follows the store with a
@@ -47,7 +47,7 @@ type Config struct {
 	Membership Membership
 	// NodeID is this manager's own node.
 	NodeID string
-	// Level is the newest record level that this manager supports; zero means feature.LevelNewest.
+	// Level is the feature level of a swarm that this manager creates; zero means feature.LevelNewest.
 	Level feature.Level
 	// Bootstrap describes the swarm that this manager creates. It is nil on every manager but
 	// the first, and has no effect once the objects exist.
@@ -124,7 +124,6 @@ func (m *Manager) RunTerm(ctx context.Context) error {
 	group.Go(func() error { return m.runPayloads(ctx) })
 	group.Go(func() error { return m.runCluster(ctx) })
 	group.Go(func() error { return m.runRoles(ctx) })
-	group.Go(func() error { return m.runLevel(ctx) })
 	return group.Wait()
 }
 

@@ -109,7 +109,6 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 // follow passes the swarm-wide policies, defaults and image copies to the scheduler.
 func follow(st *sched.State, s *store.Snapshot) {
 	st.SetRules(policy.Of(s))
-	st.SetLevel(s.Level())
 	st.Harden(s.Defaults())
 	st.KeepImages(imagecopies.Digests(s))
 }

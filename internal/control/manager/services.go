@@ -109,7 +109,7 @@ func (c *services) restart() {
 			c.dirtyServices.push(t.GetServiceId())
 		}
 	}
-	for r := range s.Below(model.RolloutKind) { // an older leader may have removed the service
+	for r := range s.Below(model.RolloutKind) { // the service may have been removed
 		c.dirtyServices.push(rollout.ServiceOf(r))
 	}
 	for n := range s.Nodes() {

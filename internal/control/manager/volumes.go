@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -23,22 +22,15 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 	cursor := m.state.Follow()
 	dirty, all := make(map[string]bool), true
 	for {
-		if err := m.convertVolumes(ctx); err != nil {
-			return fmt.Errorf("convert the volume records of slots: %w", err)
-		}
-		s := cursor.Snapshot()
-		if s.Allows(feature.LevelSafety) {
-			if err := m.observeServices(ctx, s, dirty, all); err != nil {
-				return err
-			}
-			all = false
+		if err := m.observeServices(ctx, cursor.Snapshot(), dirty, all); err != nil {
+			return err
 		}
 		clear(dirty)
 		events, reset, err := cursor.Next(ctx)
 		if err != nil {
 			return err
 		}
-		all = all || reset || slices.ContainsFunc(events, changesAllVolumes)
+		all = reset || slices.ContainsFunc(events, changesAllVolumes)
 		for _, e := range events {
 			if id := movesVolumes(e); id != "" {
 				dirty[id] = true
@@ -52,16 +44,6 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 	}
 }
 
-// convertVolumes replaces the records of slots once all managers know those of volumes.
-func (m *Manager) convertVolumes(ctx context.Context) error {
-	for volumes.Convertible(m.state.View()) {
-		if _, err := m.state.Update(ctx, func(tx *store.Tx) error { return volumes.Convert(tx, m.random, replica.EntryObjects) }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // forgetCommand removes a one-off command from the volume records, unless it has data of its own.
 func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error {
 	_, err := m.state.Update(ctx, func(tx *store.Tx) error { return volumes.ForgetCommand(tx, m.random, model.NameOf(command)) })
@@ -71,7 +53,7 @@ func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error
 // changesAllVolumes reports whether an event may change what the records say about any service.
 func changesAllVolumes(e model.Event) bool {
 	r, _ := e.New.(*api.Resource)
-	return r.GetKind() == model.LevelKind || r.GetKind() == model.VolumeSettingsKind || e.Table == model.Nodes && e.New == nil
+	return r.GetKind() == model.VolumeSettingsKind || e.Table == model.Nodes && e.New == nil
 }
 
 // movesVolumes returns the id of the service whose volume records an event may change, "" for none.
@@ -88,15 +70,11 @@ func movesVolumes(e model.Event) string {
 	return ""
 }
 
-// observeVolumes writes the records of one service that have changed.
+// observeVolumes writes the records of one service that have changed, in as many entries as they need.
 func (m *Manager) observeVolumes(ctx context.Context, serviceID string) error {
-	return m.saveVolumes(ctx, func(s *store.Snapshot, now time.Time) volumes.Update {
+	decide := func(s *store.Snapshot, now time.Time) volumes.Update {
 		return volumes.Observe(s, s.Service(serviceID), now)
-	})
-}
-
-// saveVolumes stores the changes that decide returns, in as many entries as they need.
-func (m *Manager) saveVolumes(ctx context.Context, decide func(*store.Snapshot, time.Time) volumes.Update) error {
+	}
 	for more := !decide(m.state.View(), m.clock()).Empty(); more; {
 		_, err := m.state.Update(ctx, func(tx *store.Tx) (err error) {
 			more, err = decide(tx.Snapshot(), tx.Now()).Save(tx, m.random, replica.EntryObjects)
@@ -123,9 +101,6 @@ func (m *Manager) observeBinds(ctx context.Context, serviceID string) error {
 // observeServices updates the records of the services whose IDs are in dirty. With all, it adds every service first.
 func (m *Manager) observeServices(ctx context.Context, s *store.Snapshot, dirty map[string]bool, all bool) error {
 	if all {
-		if err := m.saveVolumes(ctx, func(s *store.Snapshot, _ time.Time) volumes.Update { return volumes.SettleHomes(s) }); err != nil {
-			return fmt.Errorf("store the homes of volumes: %w", err)
-		}
 		for service := range s.Services() {
 			dirty[service.GetId()] = true
 		}

@@ -1,28 +1,26 @@
 package manager
 
 import (
-	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // The record of a one-off command ends with it, unless it is the only record of a volume.
 func TestRecordOfRemovedCommand(t *testing.T) {
 	run(t, 1, func(s *swarm) {
-		s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelStorage, "") })
 		s.lead()
 		for name, volume := range map[string]string{"db": "data", "db-run-a": "data", "db-run-b": "other"} {
 			s.update(func(tx *store.Tx) error {
-				return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{
+				return oldslots.Put(tx, &skepv1.SlotVolumes{
 					Service: name, Current: &skepv1.VolumeCopy{NodeId: nodeID(0), Volumes: []*skepv1.LocalVolume{{Name: volume}}},
 				})
 			})

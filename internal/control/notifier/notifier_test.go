@@ -20,7 +20,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/notifier"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -79,7 +78,6 @@ type swarm struct {
 func newSwarm(t *testing.T, targets ...*skepv1.NotifyTarget) *swarm {
 	t.Helper()
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "shop_web"), fixture.Service("s2", "blog_web"))
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	w := &swarm{hooks: &hooks{seen: map[string][]string{}}}
 	w.hooks.status.Store(http.StatusOK)
 	w.cfg = notifier.Config{

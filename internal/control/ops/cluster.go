@@ -5,11 +5,8 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -94,11 +91,6 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		updated = model.Clone(old)
 		updated.Meta = withVersion(old.GetMeta(), req.GetClusterVersion())
 		updated.Spec = model.Clone(req.GetSpec())
-		if nodespec.Distance(updated) != nodespec.Distance(old) { // a manager that kept the short timeouts would disturb the others
-			if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts, "the distance between managers"); err != nil {
-				return err
-			}
-		}
 		if err := adoptRoot(updated, old, root); err != nil {
 			return err
 		}

@@ -68,7 +68,6 @@ func (o *Ops) CreateNetwork(ctx context.Context, req *api.CreateNetworkRequest) 
 	if err := validateNetwork(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	id, err := o.newID()
 	if err != nil {
 		return nil, wire.ToStatus(err)

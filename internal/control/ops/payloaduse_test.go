@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -42,21 +41,21 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 		task.Slot = slot
 		return task
 	}
-	const rollback, done = "web; web needs it for the rollback of its unfinished update", api.UpdateStatus_COMPLETED
+	const done = api.UpdateStatus_COMPLETED
 	for name, c := range map[string]struct {
 		objects []model.Object
 		run     bool
-		want    string
+		kept    bool // without its name, unless a run refuses the removal
 	}{
-		"a running update":   {objects: []model.Object{updated(api.UpdateStatus_UPDATING)}, want: rollback},
-		"a paused update":    {objects: []model.Object{updated(api.UpdateStatus_PAUSED)}, want: rollback},
-		"an old task":        {objects: []model.Object{updated(done), oldTask(api.TaskState_RUNNING, "up")}, want: "web; task t1 of web"},
-		"a task of a job":    {objects: []model.Object{updated(done), oldTask(api.TaskState_COMPLETE, "up")}, want: "web; task t1 of web"},
-		"a run":              {objects: []model.Object{job}, run: true, want: "web; run 3 of web started with it"},
+		"a running update":   {objects: []model.Object{updated(api.UpdateStatus_UPDATING)}, kept: true},
+		"a paused update":    {objects: []model.Object{updated(api.UpdateStatus_PAUSED)}, kept: true},
+		"an old task":        {objects: []model.Object{updated(done), oldTask(api.TaskState_RUNNING, "up")}, kept: true},
+		"a task of a job":    {objects: []model.Object{updated(done), oldTask(api.TaskState_COMPLETE, "up")}, kept: true},
+		"a run":              {objects: []model.Object{job}, run: true, kept: true},
 		"between runs":       {objects: []model.Object{job, oldTask(api.TaskState_SHUTDOWN, "up")}},
 		"a completed update": {objects: []model.Object{updated(done), oldTask(api.TaskState_SHUTDOWN, "up")}},
 		"a lost global task": {objects: []model.Object{updated(done), lost(0)}},
-		"a lost replica":     {objects: []model.Object{updated(done), lost(1)}, want: "web; task t1 of web"},
+		"a lost replica":     {objects: []model.Object{updated(done), lost(1)}, kept: true},
 		"a removed service":  {objects: []model.Object{oldTask(api.TaskState_RUNNING, "up")}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +64,6 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 				&api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "key"}}},
 				&api.Config{Id: "c", Spec: &api.ConfigSpec{Annotations: &api.Annotations{Name: "conf"}}})...)
 			if c.run {
-				fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 				spec, _ := proto.Marshal(old)
 				record := &skepv1.JobRecord{Spec: spec, Runs: []*skepv1.JobRun{{Number: 3, State: runs.Running}}}
 				if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return runs.Put(tx, rand.Reader, "web", record) }); err != nil {
@@ -75,9 +73,13 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 			_, secretErr := o.RemoveSecret(t.Context(), &api.RemoveSecretRequest{SecretId: "s"})
 			_, configErr := o.RemoveConfig(t.Context(), &api.RemoveConfigRequest{ConfigId: "c"})
 			for _, err := range []error{secretErr, configErr} {
-				if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), "is in use by the following service: "+c.want) {
-					t.Errorf("got %v, want %q", err, c.want)
+				if (err != nil) != c.run || err != nil && !strings.Contains(err.Error(), "the following service: web; run 3 of web started with it") {
+					t.Errorf("got %v", err)
 				}
+			}
+			s := state.View()
+			if (s.Secret("s") != nil) != c.kept || (s.Config("c") != nil) != c.kept {
+				t.Errorf("the secret is %v and the config %v, want them kept: %v", s.Secret("s"), s.Config("c"), c.kept)
 			}
 		})
 	}

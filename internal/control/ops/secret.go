@@ -168,7 +168,7 @@ func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData
 			return nil, err
 		}
 		v.KeepNumber(old, updated)
-		past.Store(tx.Snapshot(), updated)
+		past.Store(updated)
 		return updated, tx.Update(updated)
 	}
 	if !known && withData {
@@ -182,7 +182,7 @@ func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData
 		}
 	}
 	next := &api.Secret{Id: newID, Spec: updated.GetSpec()}
-	past.Store(tx.Snapshot(), next)
+	past.Store(next)
 	current := model.Clone(old)
 	current.Meta = updated.GetMeta() // with the version that the caller read
 	stored, err := v.Deploy(tx, current, next,

@@ -7,13 +7,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -26,11 +24,6 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	spec := autoscale.Keep(nil, model.Clone(req.GetSpec()))
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
-	}
-	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
-	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec)
-	if volumespec.HasClusterMount(spec.GetTask()) {
-		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelStorage)
 	}
 	id, err := o.newID()
 	if err != nil {
@@ -69,9 +62,7 @@ func createService(ctx context.Context, tx *store.Tx, id string, spec *api.Servi
 		return nil, err
 	}
 	record := rollout.New()
-	if s := tx.Snapshot(); s.Allows(feature.LevelSafeguards) {
-		record.CreatedLevel = uint32(s.Level())
-	}
+	record.CreatedLevel = uint32(feature.LevelNewest)
 	return service, rollout.Save(tx, service, record)
 }
 
@@ -116,7 +107,6 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec)
 	if req.GetRollback() == api.UpdateServiceRequest_PREVIOUS {
 		ctx = admission.RollingBack(ctx)
 	}

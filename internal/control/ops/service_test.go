@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -480,7 +479,6 @@ func TestTasksOfSilentNodes(t *testing.T) {
 // that continues a running update and so keeps the spec's version.
 func TestConcurrentUpdateOfAutoscaledService(t *testing.T) {
 	o, state := fixture.NewOps(t, nil, fixture.Cluster())
-	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	spec := func(limits string) *api.ServiceSpec {
 		return fixture.Spec("web", fixture.WithLabel(workload.ScaleLabel, limits+", cpus=0.5"))
 	}

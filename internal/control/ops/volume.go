@@ -8,10 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -25,16 +23,12 @@ func (o *Ops) CreateVolume(ctx context.Context, req *api.CreateVolumeRequest) (*
 		return nil, wire.ToStatus(err)
 	}
 	spec.Annotations.Indices = nil // the leader's own notes
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelStorage)
 	id, err := o.newID()
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	v := &api.Volume{Id: id, Spec: spec}
 	err = o.update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelStorage, "cluster volumes"); err != nil {
-			return err
-		}
 		if err := admission.CompleteVolume(tx.Snapshot(), v); err != nil {
 			return err
 		}

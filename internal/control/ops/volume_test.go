@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -23,8 +22,7 @@ func volumeSpec(name string) *api.VolumeSpec {
 
 func TestCreateVolume(t *testing.T) {
 	stored := &api.Volume{Id: "v", Spec: volumeSpec("data"), VolumeInfo: &api.VolumeInfo{VolumeId: "disk-1"}}
-	o, state := fixture.NewOps(t, nil, stored)
-	fixture.RaiseLevel(t, state, feature.LevelStorage)
+	o, _ := fixture.NewOps(t, nil, stored)
 	for want, edit := range map[string]func(*api.VolumeSpec){
 		"needs a CSI driver":   func(s *api.VolumeSpec) { s.Driver.Name = "local" },
 		"has no access type":   func(s *api.VolumeSpec) { s.AccessMode = nil },

@@ -10,10 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -36,10 +34,6 @@ func New(all replica.State, random io.Reader) Editor {
 type Edit struct {
 	// Request is the caller's request. If it has dry_run set, nothing is stored. If it names a team, that must exist.
 	Request proto.Message
-	// Level is the feature level that any such request needs, and What names the feature in the error. The settings in
-	// Request may need a higher one.
-	Level feature.Level
-	What  string
 	// Change modifies the policy. s is the state before.
 	Change func(s *store.Snapshot, p *skepv1.SwarmPolicy) error
 	// Then, which may be nil, runs in the same transaction, after the policy is written.
@@ -56,10 +50,6 @@ type Result struct {
 
 // Update makes a change in one transaction. Errors are gRPC statuses.
 func (e Editor) Update(ctx context.Context, edit Edit) (r Result, err error) {
-	if level, field := feature.SettingLevel(edit.Request); level > edit.Level {
-		edit.Level, edit.What = level, "the setting "+string(field.Name())
-	}
-	featurelevel.Await(ctx, e.State.Unscoped(), edit.Level)
 	state := e.State
 	if r.Before, err = state.Read(ctx); err != nil {
 		return r, wire.ToStatus(err)
@@ -80,9 +70,6 @@ func (e Editor) Update(ctx context.Context, edit Edit) (r Result, err error) {
 
 func (e Editor) apply(ctx context.Context, tx *store.Tx, edit Edit) error {
 	s := tx.Snapshot()
-	if err := featurelevel.Require(s, edit.Level, edit.What); err != nil {
-		return err
-	}
 	if r, ok := edit.Request.(interface{ GetTeam() string }); ok && r.GetTeam() != "" && teams.Of(s).Named(r.GetTeam()) == nil {
 		return teams.NotFound(r.GetTeam())
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -78,7 +77,6 @@ func TestPlanNodeAtTheLimit(t *testing.T) {
 	drained := fixture.Node("n1", api.NodeRole_WORKER, api.NodeStatus_READY)
 	state := fixture.NewState(t, model.Clone(drained), fixture.Node("n2", api.NodeRole_WORKER, api.NodeStatus_READY), service, task)
 	drained.Spec.Availability = api.NodeSpec_DRAIN
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	for limit, outage := range map[int64]bool{1: true, 2: false} {
 		req := &skepv1.SetLimitRequest{Stack: "shop", Most: &skepv1.Amounts{Tasks: &limit}}
 		if _, err := quotas.New(state, rand.Reader).SetLimit(t.Context(), req); err != nil {

@@ -1,19 +1,17 @@
 package preview_test
 
 import (
-	"crypto/rand"
 	"testing"
 	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestDrainWaitsForDataOnLostNode checks that a drain does not end because the node with the data has gone down.
@@ -23,9 +21,8 @@ func TestDrainWaitsForDataOnLostNode(t *testing.T) {
 		n.Spec.Availability, n.Spec.Annotations = api.NodeSpec_DRAIN, &api.Annotations{Labels: map[string]string{nodespec.DrainLabel: mode}}
 		state := fixture.NewState(t, fixture.Cluster(), n,
 			fixture.Service("s", "db", fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(volumespec.MoveDataLabel, "true")))
-		fixture.RaiseLevel(t, state, feature.LevelStorage)
 		s, err := state.Update(t.Context(), func(tx *store.Tx) error {
-			return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "db", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{NodeId: "n1"}})
+			return oldslots.Put(tx, &skepv1.SlotVolumes{Service: "db", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{NodeId: "n1"}})
 		})
 		if err != nil {
 			t.Fatal(err)

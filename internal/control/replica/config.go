@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // The defaults that SwarmKit's clusters start with, used until there is a cluster object.
@@ -116,8 +117,10 @@ type Config struct {
 	// JoinAddr is a manager of the swarm to join. If empty, the member resumes from the log on disk
 	// or, without one, starts a new swarm.
 	JoinAddr string
-	// Level is the newest record level that this member supports. Zero means feature.LevelNewest.
+	// Level is the feature level of this member. Zero means feature.LevelNewest.
 	Level feature.Level
+	// NeedsMigration reports whether a state accepts only the writes of Migrate. If it is nil, none does.
+	NeedsMigration func(*store.Snapshot) bool
 	// ForceNewCluster resumes from the log on disk as the only member.
 	ForceNewCluster bool
 

@@ -12,7 +12,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
@@ -295,8 +294,17 @@ func (r *Replica) RemoveMember(ctx context.Context, raftID uint64) error {
 // TransferLeadership hands leadership to the reachable member whose log is longest and
 // returns when this member has stopped leading. Precondition when there is no such member.
 func (r *Replica) TransferLeadership(ctx context.Context) error {
+	return r.transferTo(ctx, (*member).successor)
+}
+
+// TransferLeadershipTo is TransferLeadership for a given voter.
+func (r *Replica) TransferLeadershipTo(ctx context.Context, raftID uint64) error {
+	return r.transferTo(ctx, func(*member) uint64 { return raftID })
+}
+
+func (r *Replica) transferTo(ctx context.Context, choose func(*member) uint64) error {
 	var err error
-	if callErr := r.call(ctx, func(m *member) { err = m.transfer() }); callErr != nil {
+	if callErr := r.call(ctx, func(m *member) { err = m.transfer(choose(m)) }); callErr != nil {
 		return callErr
 	}
 	if err != nil {
@@ -317,16 +325,24 @@ func (r *Replica) TransferLeadership(ctx context.Context) error {
 	}
 }
 
-func (m *member) transfer() error {
+func (m *member) transfer(to uint64) error {
 	if !m.isLeader {
 		return noLeader()
 	}
-	best := m.successor()
-	if best == raft.None {
+	if to == raft.None {
 		return model.Errorf(model.Precondition, "raft: transfer leadership: no other manager is reachable")
 	}
-	m.raw.TransferLeader(best)
+	m.raw.TransferLeader(to)
 	return nil
+}
+
+// StepDown ends this member's leadership without a successor, so that the voters elect one.
+func (r *Replica) StepDown(ctx context.Context) error {
+	return r.call(ctx, func(m *member) {
+		if m.isLeader { // raft has no call for this, but a leader yields to any message of a later term
+			m.step(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(m.id), To: new(m.id), Term: new(m.term + 1)})
+		}
+	})
 }
 
 // successor returns the reachable voter with the longest log, or raft.None if there is none.
@@ -355,7 +371,7 @@ func (m *member) handOver(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	err := sendMessage(metadata.AppendToOutgoingContext(ctx, keyAddr, m.r.cfg.Addr), api.NewRaftClient(p.conn.Load()), &raftpb.Message{
+	err := sendMessage(m.r.introduce(ctx), api.NewRaftClient(p.conn.Load()), &raftpb.Message{
 		Type: raftpb.MsgTimeoutNow.Enum(), From: new(m.id), To: new(p.id), Term: new(m.term),
 	})
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"strconv"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -18,7 +17,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 )
@@ -117,6 +115,9 @@ func (r *Replica) receive(ctx context.Context, msg *raftpb.Message) error {
 	}
 	if err := r.learn(ctx, ros, msg.GetFrom()); err != nil {
 		return err
+	}
+	if p := r.peers.get(msg.GetFrom()); p != nil {
+		p.heard.Store(&contact{level: levelOf(ctx), at: time.Now()})
 	}
 	if msg.GetType() == raftpb.MsgVote && !r.reachable(ctx, msg.GetFrom()) {
 		return nil
@@ -275,20 +276,6 @@ func (s membershipServer) Join(ctx context.Context, req *api.JoinRequest) (*api.
 		res.Members = append(res.Members, proto.CloneOf(ros.members[other]))
 	}
 	return res, nil
-}
-
-// keyLevel is the metadata key in which a joining member reports the record level that it supports.
-const keyLevel = "skep-level"
-
-// levelOf returns the level reported by the caller of Join. Older versions report none and get feature.LevelBase.
-func levelOf(ctx context.Context) feature.Level {
-	md, _ := metadata.FromIncomingContext(ctx)
-	for _, value := range md.Get(keyLevel) {
-		if n, err := strconv.ParseUint(value, 10, 32); err == nil {
-			return feature.Level(n)
-		}
-	}
-	return feature.LevelBase
 }
 
 // completeAddr replaces an unspecified address by that of the caller.

@@ -10,12 +10,10 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
@@ -328,7 +326,7 @@ func (r *Replica) askToJoin(ctx context.Context) (*api.JoinResponse, error) {
 	defer conn.Close() //nolint:errcheck // nothing is lost
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout+2*electionTick*r.Tick())
 	defer cancel()
-	ctx = metadata.AppendToOutgoingContext(ctx, keyLevel, strconv.FormatUint(uint64(r.cfg.Level), 10))
+	ctx = r.introduce(ctx)
 	res, err := api.NewRaftMembershipClient(conn).Join(ctx, &api.JoinRequest{Addr: r.cfg.Addr})
 	if err != nil {
 		return nil, fmt.Errorf("join raft: %w", err)

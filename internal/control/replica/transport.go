@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -65,6 +64,7 @@ type peer struct {
 	hearsay  bool // not in our log yet
 	isActive atomic.Bool
 	trips    roundTrips
+	heard    atomic.Pointer[contact]         // nil until it has sent a message
 	conn     atomic.Pointer[grpc.ClientConn] // nil until dialed
 }
 
@@ -296,7 +296,7 @@ func (r *redial) try() {
 
 // deliver sends one message, reports failures and snapshot results to the owner, and returns whether it succeeded.
 func (p *peer) deliver(ctx context.Context, conn *grpc.ClientConn, msg *raftpb.Message) bool {
-	call := metadata.AppendToOutgoingContext(ctx, keyAddr, p.t.r.cfg.Addr)
+	call := p.t.r.introduce(ctx)
 	began := time.Now()
 	err := sendMessage(call, api.NewRaftClient(conn), msg)
 	p.isActive.Store(err == nil)

@@ -174,7 +174,7 @@ func (m *member) tickDisk() {
 	m.writes.ticks = 0 // retry after the same interval
 	m.r.cfg.Log.Warn("the disk of this manager is not responding; transferring leadership", slog.String("dir", m.r.cfg.Dir),
 		slog.Duration("waited", diskTicks*m.r.Tick()))
-	if err := m.transfer(); err != nil {
+	if err := m.transfer(m.successor()); err != nil {
 		m.r.cfg.Log.Warn("cannot hand over leadership", slog.Any("error", err))
 	}
 }

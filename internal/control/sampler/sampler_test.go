@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -49,7 +48,6 @@ func run(t *testing.T, test func(*rig)) {
 			objects = append(objects, n)
 		}
 		r := &rig{T: t, state: fixture.NewState(t, objects...)}
-		fixture.RaiseLevel(t, r.state, feature.LevelNewest)
 		r.write(func(tx *store.Tx) error {
 			return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true})
 		})

@@ -22,7 +22,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -100,10 +99,8 @@ func (c *Controller) Run(ctx context.Context) error {
 	t := &term{Controller: c, cursor: c.cfg.State.Follow(), jobs: map[string]*job{}, dirty: map[string]bool{}}
 	t.markAll()
 	for {
-		if t.cursor.Snapshot().Allows(feature.LevelWorkloads) {
-			if err := t.pass(ctx); err != nil {
-				return fmt.Errorf("run scheduled jobs: %w", err)
-			}
+		if err := t.pass(ctx); err != nil {
+			return fmt.Errorf("run scheduled jobs: %w", err)
 		}
 		if !t.wait(ctx) {
 			return nil

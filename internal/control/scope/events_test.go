@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -18,9 +17,6 @@ import (
 func TestEventsInScope(t *testing.T) {
 	ctx, _, state := fixture.Teams(t)
 	whole, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		if err := tx.RaiseLevel(rand.Reader, feature.LevelEvents, ""); err != nil {
-			return err
-		}
 		var entries []timeline.Entry
 		for _, e := range []*skepv1.Event{
 			{Text: "own removed service", Service: "shop_gone"},

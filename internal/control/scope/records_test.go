@@ -7,7 +7,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -16,7 +15,6 @@ import (
 // TestFirstRecordOfAKind has a team's user write a kind of record that the swarm has never had.
 func TestFirstRecordOfAKind(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	put := func(service string) error {
 		return txn.New(state).Update(anna, func(tx *store.Tx) error {
 			return backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: &skepv1.Slot{Service: service, Slot: 1}})

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -37,7 +36,6 @@ func newShop(t *testing.T, names ...string) *shop {
 	s := &shop{T: t}
 	s.state = fixture.NewState(t, fixture.Cluster())
 	s.ops = ops.New(ops.Config{State: s.state})
-	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	for _, name := range names {
 		spec := fixture.Spec("shop_"+name, fixture.WithLabel(stackname.Label, "shop"))
 		switch name {

@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -73,9 +72,6 @@ func UseCredentials(tx *store.Tx, random io.Reader, target *skepv1.BackupTarget,
 // RecordRecovery adds the record of a recovery to a restored state, so that no task starts before its data is back.
 func RecordRecovery(state *api.Snapshot, index uint64, r *skepv1.Recovery, random io.Reader, now time.Time) error {
 	tx := store.Begin(store.Decode(state.GetStore(), index), index, now)
-	if err := tx.RaiseLevel(random, feature.LevelRecovery, feature.SinceVersion(feature.LevelRecovery)); err != nil {
-		return fmt.Errorf("raise the level of the restored state: %w", err)
-	}
 	r.StartedAt = timestamppb.New(now)
 	if err := recoveries.Put(tx, random, r); err != nil {
 		return fmt.Errorf("record the recovery: %w", err)

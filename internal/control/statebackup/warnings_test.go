@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/statebackup"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -17,9 +16,6 @@ import (
 // TestRestoreNamesUsers: a user who was removed after the backup has access again.
 func TestRestoreNamesUsers(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Now())
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	if err := users.Put(tx, rand.Reader, &skepv1.User{Name: "alice"}); err != nil {
 		t.Fatal(err)
 	}

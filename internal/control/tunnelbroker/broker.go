@@ -21,7 +21,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -217,8 +216,7 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 	if err != nil {
 		return nil, err
 	}
-	view := b.cfg.State.View()
-	node := view.Node(nodeID)
+	node := b.cfg.State.View().Node(nodeID)
 	if node == nil {
 		return nil, model.Errorf(model.NotFound, "node %s not found", nodeID)
 	}
@@ -247,11 +245,6 @@ func (b *Broker) ask(ctx context.Context, nodeID, handler string) (*relay, error
 		if err := unreachable(node, name); err != nil {
 			return nil, err
 		}
-		// A node may connect through any manager, and older managers do not forward Listen.
-		if common, _, behind := feature.CommonLevel(view.Nodes()); common < feature.LevelClients && len(behind) > 0 {
-			return nil, model.Errorf(model.Unimplemented, "node %s cannot be reached until manager %s runs a newer Skep",
-				name, behind[0].GetDescription().GetHostname())
-		}
 		select {
 		case <-came:
 		case <-term.Done():
@@ -269,9 +262,6 @@ func unreachable(node *api.Node, name string) error {
 		return model.Errorf(model.Unimplemented, "node %s runs Docker Engine, which does not support tunnels from Skep's managers", name)
 	case node.GetStatus().GetState() != api.NodeStatus_READY:
 		return model.Errorf(model.Unavailable, "node %s is down", name)
-	case feature.LevelOf(node.GetDescription()) < feature.LevelClients:
-		return model.Errorf(model.Unimplemented, "node %s runs Skep %s, which does not support tunnels from managers",
-			name, node.GetDescription().GetEngine().GetEngineVersion())
 	default:
 		return nil
 	}

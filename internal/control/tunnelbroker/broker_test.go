@@ -243,27 +243,6 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// TestOlderManager: an older manager does not pass on that a node listens. The caller gets an error at once, and
-// can use another route.
-func TestOlderManager(t *testing.T) {
-	inTerm(t, func(r *rig) {
-		if _, err := r.state.Update(r.Context(), func(tx *store.Tx) error {
-			newer := node("m1", "manager1", api.NodeStatus_READY, &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "3"}})
-			older := node("m2", "manager2", api.NodeStatus_READY, &api.EngineDescription{EngineVersion: "0.2.0"})
-			newer.Role, older.Role = api.NodeRole_MANAGER, api.NodeRole_MANAGER
-			return errors.Join(tx.Create(newer), tx.Create(older))
-		}); err != nil {
-			t.Fatal(err)
-		}
-		begin := time.Now()
-		_, err := r.dial(r.Context(), "n1", "echo")
-		const want = "node worker1 cannot be reached until manager manager2 runs a newer Skep"
-		if err == nil || err.Error() != want || model.KindOf(err) != model.Unimplemented || time.Since(begin) > 0 {
-			t.Errorf("after %s: %v, want %q", time.Since(begin), err, want)
-		}
-	})
-}
-
 // TestReasons: a reader hears why there is no more.
 func TestReasons(t *testing.T) {
 	hold := func(ctx context.Context, c *tunnel.Conn) error {

@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -66,7 +65,7 @@ func (s State) CommitWith(ctx context.Context, fn, last func(*store.Tx) error) (
 // Admit ends a transaction: it runs admission control on its changes, and records them in the deployments of their stacks
 // and in the history, under an author.
 func Admit(ctx context.Context, tx *store.Tx, author string) error {
-	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(feature.LevelPolicies) {
+	if err := admission.Check(ctx, tx); err != nil {
 		return err
 	}
 	if err := users.ApproveSockets(tx, rand.Reader, author); err != nil {

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -26,7 +25,7 @@ func Remove(tx *store.Tx, o model.Object, uses func(*api.ContainerSpec) bool) er
 	switch {
 	case needed == nil:
 		return tx.Remove(table, o.GetId())
-	case !s.Allows(feature.LevelHomes) || isFormer(o) || neededByAnyRun(s.Whole(), uses):
+	case isFormer(o) || neededByAnyRun(s.Whole(), uses):
 		return needed
 	default:
 		return tx.Update(hidden(o))

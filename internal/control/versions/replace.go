@@ -1,6 +1,9 @@
 package versions
 
 import (
+	"maps"
+	"slices"
+
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
@@ -8,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/controlled"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
@@ -48,7 +51,7 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	if !keepsPrevious {
 		s.PreviousSpec, s.PreviousSpecVersion, record.Previous = old, s.GetSpecVersion(), verdictOf(record, s)
 	}
-	// Older leaders recognize the tasks of an update by their version.
+	// A rollout recognizes its tasks by their version.
 	if !sameTemplate || !rollout.Replacing(current) || orch.Outdates(old, w.Spec) {
 		s.SpecVersion = orch.NextSpecVersion(s)
 	}
@@ -143,7 +146,8 @@ func startOf(tx *store.Tx, s *api.Service, kind skepv1.Rollout_Kind, read *api.V
 // commands send unchanged services, which must not disturb a move or a scheduled run. Other services behave as in Docker,
 // and so do those whose update is paused or was rolled back.
 func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) bool {
-	if len(feature.ControllerLabels(spec.GetAnnotations())) == 0 || !history.Same(s.GetSpec(), spec) ||
+	isControlled := slices.ContainsFunc(slices.Collect(maps.Keys(spec.GetAnnotations().GetLabels())), controlled.Label)
+	if !isControlled || !history.Same(s.GetSpec(), spec) ||
 		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[workload.ScheduleLabel] == "" {
 		return false
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
@@ -64,10 +63,11 @@ func (p SecretHistory) Had(secret *api.Secret) bool {
 }
 
 // Store writes the past into a version that is or becomes the current one.
-func (p SecretHistory) Store(s *store.Snapshot, secret *api.Secret) {
+func (p SecretHistory) Store(secret *api.Secret) {
 	a := secret.GetSpec().GetAnnotations()
-	if a.Indices = nil; !s.Allows(feature.LevelHosts) || stackname.FromLabel(a) == "" {
-		return // older managers would not keep it, and only stacks have files
+	a.Indices = nil
+	if stackname.FromLabel(a) == "" {
+		return // only stacks have files
 	}
 	a.Indices = append(a.Indices, &api.IndexEntry{Key: history.DeployedIndex, Val: p.Deployed})
 	own := history.ValueDigest(secret)

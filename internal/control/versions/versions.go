@@ -11,8 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -190,10 +188,6 @@ func (v Kind) FollowsFile(old, updated model.Object) bool {
 // Deploy makes the content of next, a new object, the current version. A former version with that content is used
 // again, so that services which still have it do not restart.
 func (v Kind) Deploy(tx *store.Tx, current, next model.Object, needed func(id string) bool) (model.Object, error) {
-	if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts,
-		fmt.Sprintf("how to change the content of %s %s", v.table, model.NameOf(current))); err != nil {
-		return nil, err
-	}
 	former := v.Former(tx.Snapshot(), model.NameOf(current))
 	if i := slices.IndexFunc(former, func(o model.Object) bool { return sameContent(o, next) }); i >= 0 {
 		revived, _, err := v.Revive(tx, current, former[i], SpecOf(next).GetAnnotations())

@@ -21,7 +21,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -218,9 +217,6 @@ func (t *term) running(series backups.Series) bool {
 // pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that are obsolete.
 // It reports whether the swarm has anything to back up.
 func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot) (used bool) {
-	if !s.Allows(feature.LevelStorage) {
-		return false
-	}
 	all, owners, clock, current := transfers.List(s), teams.Of(s), t.cfg.Clock(), bySeries(slots)
 	for _, j := range t.jobs {
 		if j.slot.Record != nil && (j.slot.IsDisplaced(s, all) || j.obsolete(current[j.slot.Series()])) {

@@ -17,12 +17,12 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 func record(service string) *skepv1.SlotVolumes {
@@ -36,11 +36,10 @@ func newController(t *testing.T, change func(*store.Tx) error) (*volumebackups.C
 	t.Helper()
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "db", fixture.WithLabel(volumespec.BackupLabel, "0 3 * * *")),
 		fixture.Service("s2", "old"))
-	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		err := backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas", RecoveryKey: "HIDDEN"})
 		for _, service := range []string{"db", "old"} {
-			err = errors.Join(err, volumes.Put(tx, rand.Reader, record(service)), backups.Put(tx, rand.Reader, &skepv1.BackupStatus{
+			err = errors.Join(err, oldslots.Put(tx, record(service)), backups.Put(tx, rand.Reader, &skepv1.BackupStatus{
 				Slot: volumes.SlotOf(record(service)), Target: "nas", BackupsRequested: 1, RunningSince: timestamppb.Now(),
 				Good: &skepv1.BackupResult{StartedAt: timestamppb.New(time.Unix(1000, 0)), Bytes: 42},
 			}))
@@ -75,7 +74,7 @@ func TestMetrics(t *testing.T) {
 func TestNewLeaderEndsInterruptedBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, state := newController(t, func(tx *store.Tx) error { // the status is lost with a removed target
-			return errors.Join(volumes.Put(tx, rand.Reader, record("held")), backups.Hold(tx, rand.Reader, record("held")))
+			return errors.Join(oldslots.Put(tx, record("held")), backups.Hold(tx, rand.Reader, record("held")))
 		})
 		if volumes.Find(state.View(), "held", 1).GetHeld() == "" {
 			t.Fatal("the slot is not held")

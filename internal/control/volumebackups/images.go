@@ -96,7 +96,7 @@ func (c *Controller) ownImages(
 func (c *Controller) findOrigin(ctx context.Context, s *store.Snapshot, i *backups.Image) (isKnown bool, failure error) {
 	asked, isUsed := i.NodeIDs, len(i.NodeIDs) > 0
 	for _, n := range c.preferredNodes(s, "") {
-		if !isUsed && len(asked) < checkNodes && imagecopies.Up(n) && feature.LevelOf(n.GetDescription()) >= feature.LevelRecovery {
+		if !isUsed && len(asked) < checkNodes && imagecopies.Up(n) && feature.Supported(n.GetDescription()) {
 			asked = append(asked, n.GetId())
 		}
 	}

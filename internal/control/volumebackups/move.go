@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/recoveries"
@@ -82,7 +81,7 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 				"first start that node, or restore the data as `skep status` advises", old.GetName(), slot.Name())
 		}
 	}
-	return target, featurelevel.Require(s, levelFor(target.GetLocation()), "this kind of backup target")
+	return target, nil
 }
 
 // forgetBackups resets the statuses of a target's backups, which its new location does not have.

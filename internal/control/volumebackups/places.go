@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -37,7 +36,7 @@ func (c *Controller) measure(ctx context.Context, s *store.Snapshot, slots []bac
 	orders := map[string]*skepv1.BackupOrder{} // by node ID
 	for _, slot := range slots {
 		n := s.Node(slot.NodeID())
-		if slot.Config.Mode == backups.Dump || feature.LevelOf(n.GetDescription()) < feature.LevelRecovery {
+		if slot.Config.Mode == backups.Dump || !feature.Supported(n.GetDescription()) {
 			continue
 		}
 		if orders[n.GetId()] == nil {
@@ -74,12 +73,9 @@ func (c *Controller) measure(ctx context.Context, s *store.Snapshot, slots []bac
 
 // DismissPlaces implements skepv1.VolumeBackupsServer.
 func (c *Controller) DismissPlaces(ctx context.Context, _ *skepv1.DismissPlacesRequest) (*skepv1.PlaceList, error) {
-	featurelevel.Await(ctx, c.cfg.State, feature.LevelRecovery)
 	list := new(skepv1.PlaceList)
 	err := c.users.Update(ctx, func(tx *store.Tx) (err error) {
-		if err = featurelevel.Require(tx.Snapshot(), feature.LevelRecovery, "dismissing data without a backup"); err == nil {
-			list.Places, err = backups.Dismiss(tx, c.cfg.Random)
-		}
+		list.Places, err = backups.Dismiss(tx, c.cfg.Random)
 		return err
 	})
 	if err != nil {

@@ -18,21 +18,19 @@ import (
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // restoreFrom restores the service db from backups by slot. The worker n1 has db.1, and must not read other slots.
 func restoreFrom(t *testing.T, slots map[string][]*skepv1.VolumeBackup) error {
 	t.Helper()
-	state := fixture.NewState(t, fixture.Cluster(), fixture.SkepNode("n1", api.NodeRole_WORKER, "0.19.0", "12"),
-		fixture.SkepNode("m1", api.NodeRole_MANAGER, "0.19.0", "12"))
-	fixture.RaiseLevel(t, state, feature.LevelStorage)
+	state := fixture.NewState(t, fixture.Cluster(), fixture.SkepNode("n1", api.NodeRole_WORKER, "1.3.0", "23"),
+		fixture.SkepNode("m1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		return errors.Join(volumes.Put(tx, rand.Reader, record("db")),
+		return errors.Join(oldslots.Put(tx, record("db")),
 			backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"}))
 	}); err != nil {
 		t.Fatal(err)

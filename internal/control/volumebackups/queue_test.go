@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestQueues has the restore tests of a node hang.
@@ -38,7 +38,7 @@ func TestQueues(t *testing.T) {
 			}
 			write(func(tx *store.Tx) error {
 				return errors.Join(tx.Create(fixture.Service(name, name, fixture.WithLabel(volumespec.BackupLabel, "@yearly"), fixture.WithContainer(mount))),
-					volumes.Put(tx, rand.Reader, record(name)))
+					oldslots.Put(tx, record(name)))
 			})
 			write(func(tx *store.Tx) error {
 				status := backups.Status(tx.Snapshot(), record(name))

@@ -15,11 +15,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/imagebackup"
 	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -41,14 +39,10 @@ const (
 func (c *Controller) RequestSwarmBackup(
 	ctx context.Context, _ *skepv1.RequestSwarmBackupRequest,
 ) (*skepv1.ListBackupTargetsResponse, error) {
-	featurelevel.Await(ctx, c.cfg.State, feature.LevelSafeguards)
 	resp := new(skepv1.ListBackupTargetsResponse)
 	err := c.users.Update(ctx, func(tx *store.Tx) error {
 		resp.Targets = slices.DeleteFunc(backups.Targets(tx.Snapshot()), func(t *skepv1.BackupTarget) bool { return !t.GetSwarm() })
 		for _, target := range resp.GetTargets() {
-			if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafeguards, "backups of the swarm on request"); err != nil {
-				return err
-			}
 			target.SwarmRequests++
 			if err := backups.PutTarget(tx, c.cfg.Random, target); err != nil {
 				return err

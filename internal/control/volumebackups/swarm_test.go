@@ -18,7 +18,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -48,7 +47,6 @@ func TestExtraCopiesOfSwarm(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		state := fixture.NewState(t, fixture.Cluster())
-		fixture.RaiseLevel(t, state, feature.LevelNewest)
 		update := func(change func(*store.Tx) error) {
 			if _, err := state.Update(t.Context(), change); err != nil {
 				t.Fatal(err)

@@ -14,9 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -67,12 +65,8 @@ func (c *Controller) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupT
 		return nil, wire.ToStatus(err)
 	}
 	target, err := normalTarget(req.GetTarget())
-	if err == nil && target.GetAll() {
-		featurelevel.Await(ctx, c.cfg.State, feature.LevelRecovery)
-		err = featurelevel.Require(c.cfg.State.View(), feature.LevelRecovery, "a backup target with --all")
-	}
 	if err == nil {
-		err = cmp.Or(featurelevel.Require(s, levelFor(target.GetLocation()), "this kind of backup target"), checkNew(s, target))
+		err = checkNew(s, target)
 	}
 	resp := new(skepv1.AddBackupTargetResponse)
 	if err == nil {
@@ -108,23 +102,6 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 		Name: strings.ToLower(given.GetName()), Location: location, Secret: given.GetSecret(), RecoveryKey: identity.String(),
 		Swarm: given.GetSwarm() || given.GetAll(), All: given.GetAll(),
 	}, nil
-}
-
-// levelFor returns the level of the versions that can use a location.
-func levelFor(location string) feature.Level {
-	if backend := backups.BackendOf(location); backend == backups.REST || backend == backups.SFTP {
-		return feature.LevelVolumes
-	}
-	return feature.LevelStorage
-}
-
-// checkNode returns why a node cannot use a repository, which may be nil, now.
-func checkNode(n *api.Node, repo *skepv1.BackupRepository) error {
-	if level := levelFor(repo.GetLocation()); transfers.Supports(n) && feature.LevelOf(n.GetDescription()) < level {
-		return model.Errorf(model.Precondition, "node %s cannot use REST and SFTP targets: upgrade it to Skep %s", model.NodeName(n),
-			feature.SinceVersion(level))
-	}
-	return transfers.CheckNode(n)
 }
 
 // checkNew allows a target to be added again with the same location and key, which changes its other settings.
@@ -208,7 +185,7 @@ func (c *Controller) preferredNodes(s *store.Snapshot, first string) []*api.Node
 
 // ask sends a short call to a node, whose name begins the error.
 func (c *Controller) ask(ctx context.Context, n *api.Node, call *skepv1.VolumeCall) (*skepv1.VolumeReply, error) {
-	if err := checkNode(n, call.GetRepository()); err != nil {
+	if err := transfers.CheckNode(n); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

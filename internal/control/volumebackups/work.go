@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
@@ -113,7 +114,7 @@ func attempts(status *skepv1.BackupStatus) uint64 {
 // order returns the call for a backup or a test.
 func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action) (*skepv1.VolumeCall, error) {
 	repo, err := repository(s, slot.Target, slot.Series().Path())
-	if err = cmp.Or(checkNode(s.Node(slot.Record.GetCurrent().GetNodeId()), repo), err); err != nil {
+	if err = cmp.Or(transfers.CheckNode(s.Node(slot.Record.GetCurrent().GetNodeId())), err); err != nil {
 		return nil, err
 	}
 	o := &skepv1.BackupOrder{

@@ -18,12 +18,11 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
@@ -99,10 +98,9 @@ func lead(t *testing.T, labels map[string]string, sources ...string) *node {
 	service.Spec.Annotations.Labels = labels
 	task := fixture.Task("t1", "s1", 1, api.TaskState_RUNNING, api.TaskState_RUNNING)
 	task.NodeId, task.Spec = "n1", service.GetSpec().GetTask()
-	n := &node{state: fixture.NewState(t, fixture.Cluster(), service, task, fixture.SkepNode("n1", api.NodeRole_WORKER, "0.19.0", "12"))}
-	fixture.RaiseLevel(t, n.state, feature.LevelStorage)
+	n := &node{state: fixture.NewState(t, fixture.Cluster(), service, task, fixture.SkepNode("n1", api.NodeRole_WORKER, "1.3.0", "23"))}
 	if _, err := n.state.Update(t.Context(), func(tx *store.Tx) error {
-		return errors.Join(volumes.Put(tx, rand.Reader, record("db")),
+		return errors.Join(oldslots.Put(tx, record("db")),
 			backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"}))
 	}); err != nil {
 		t.Fatal(err)

@@ -22,7 +22,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -226,7 +225,6 @@ func (v *volume) view(s *store.Snapshot) clustervol.View {
 		return v.removed[nodeID]
 	}}
 	view.HasController = view.Volume.GetVolumeInfo() == nil && clustervol.Controller(s.Nodes(), view.Volume) != nil
-	view.Portable = s.Allows(feature.LevelVolumes)
 	for _, id := range ids {
 		if t := s.Task(id); t != nil {
 			view.Tasks = append(view.Tasks, t)

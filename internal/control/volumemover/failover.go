@@ -5,8 +5,6 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -16,9 +14,6 @@ import (
 // FailOverVolume implements skepv1.TransfersServer.
 func (m *Mover) FailOverVolume(ctx context.Context, req *skepv1.FailOverVolumeRequest) (*skepv1.VolumeTransfer, error) {
 	return m.withSlot(ctx, req.GetName(), func(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
-		if err := featurelevel.Require(s, feature.LevelStandby, "standby copies"); err != nil {
-			return nil, err
-		}
 		t, err := transfers.NewFailover(s, slot)
 		if err := cmp.Or(checkScope(s, t), err); err != nil {
 			return nil, err

@@ -6,8 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -18,14 +16,7 @@ import (
 // This file serves the standbys that are kept as the last copy of their data.
 
 // checkKeeper returns why a node cannot trim or install a kept standby now.
-func checkKeeper(s *store.Snapshot, n *api.Node) error {
-	if err := featurelevel.Require(s, feature.LevelSafeguards, "kept standby copies"); err != nil {
-		return err
-	}
-	if feature.LevelOf(n.GetDescription()) < feature.LevelSafeguards {
-		return model.Errorf(model.Precondition, "node %s has the standby copy: upgrade it to Skep %s first",
-			model.NodeName(n), feature.SinceVersion(feature.LevelSafeguards))
-	}
+func checkKeeper(n *api.Node) error {
 	if err := transfers.CheckNode(n); err != nil {
 		return model.Errorf(model.Precondition, "%v, and has the standby copy: bring it back", err)
 	}
@@ -64,7 +55,7 @@ func (m *Mover) recoverStandby(ctx context.Context, req *skepv1.KeptStandbySelec
 	if err != nil {
 		return nil, err
 	}
-	if err := checkKeeper(s, s.Node(b.GetNodeId())); err != nil {
+	if err := checkKeeper(s.Node(b.GetNodeId())); err != nil {
 		return nil, err
 	}
 	t, err := standby.NewRecovery(s, b, req.GetName())

@@ -22,7 +22,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -172,9 +171,6 @@ func concerns(e model.Event) bool {
 
 // pass starts and cancels jobs. It returns when to look again, or zero.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (wait time.Duration) {
-	if !s.Allows(feature.LevelStorage) {
-		return 0
-	}
 	for _, transfer := range transfers.List(s) {
 		if wait = cmp.Or(wait, idleInterval); !transfers.Ended(transfer) || transfers.Starting(transfer) {
 			wait = busyInterval

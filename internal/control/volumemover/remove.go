@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -208,9 +207,6 @@ func (r *removal) addCopy(n *api.Node, list []*skepv1.NodeVolume, failure error)
 		return nil
 	}
 	switch v := list[0]; {
-	case feature.LevelOf(n.GetDescription()) < feature.LevelHomes:
-		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: upgrade that node to Skep %s",
-			r.name, node, feature.SinceVersion(feature.LevelHomes))
 	case v.GetDriver() != "local":
 		return model.Errorf(model.Precondition, "volume %s on node %s has the driver %s, whose data other nodes may use: "+
 			"remove it there with `docker volume rm`", r.name, node, v.GetDriver())

@@ -8,10 +8,10 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/volumemover"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestRemoveCopyOfRemovedNode deletes the record of a lost server's copy, also if its replacement has the same name.
@@ -19,7 +19,6 @@ func TestRemoveCopyOfRemovedNode(t *testing.T) {
 	for _, replacement := range []string{"w1", "w2"} {
 		t.Run(replacement, func(t *testing.T) {
 			anna, _, state := fixture.Teams(t)
-			fixture.RaiseLevel(t, state, feature.LevelHomes)
 			copyOn := func(id, host string) *skepv1.VolumeCopy {
 				return &skepv1.VolumeCopy{NodeId: id, Hostname: host, Volumes: []*skepv1.LocalVolume{{Source: "shop_data", Name: "shop_data", Id: id}}}
 			}
@@ -28,7 +27,7 @@ func TestRemoveCopyOfRemovedNode(t *testing.T) {
 			}
 			node := &api.Node{Id: "new", Description: &api.NodeDescription{Hostname: replacement}}
 			if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-				return errors.Join(tx.Create(node), volumes.Put(tx, rand.Reader, record))
+				return errors.Join(tx.Create(node), oldslots.Put(tx, record))
 			}); err != nil {
 				t.Fatal(err)
 			}

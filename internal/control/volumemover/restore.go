@@ -1,15 +1,12 @@
 package volumemover
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/restorehold"
@@ -42,37 +39,12 @@ func fromBackups(t *skepv1.VolumeTransfer) bool {
 	return t.GetKind() == skepv1.VolumeTransfer_RESTORE && !transfers.UsesStandby(t)
 }
 
-// isCurrent reports whether a node knows the calls of feature.LevelRecovery.
-func isCurrent(s *store.Snapshot, nodeID string) bool {
-	return feature.LevelOf(s.Node(nodeID).GetDescription()) >= feature.LevelRecovery
-}
-
-// checkVersions returns an error if a manager or the target node would ignore a part of a restore.
-func checkVersions(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
-	hasEmpty := slices.ContainsFunc(t.GetVolumes(), (*skepv1.TransferredVolume).GetEmpty)
-	isOfDirectory := slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool {
-		return strings.HasPrefix(v.GetBackupName(), "/")
-	})
-	needsNode := len(transfers.Overwritten(t)) > 0 || t.GetPath() != "" || hasEmpty || isOfDirectory
-	if needsNode && !isCurrent(s, t.GetToNodeId()) {
-		return model.Errorf(model.Precondition, "node %s cannot do this restore: upgrade it to Skep %s", t.GetTo(),
-			feature.SinceVersion(feature.LevelRecovery))
-	}
-	if needsNode || len(transfers.ByBackup(t)) > 1 {
-		return featurelevel.Require(s, feature.LevelRecovery, "restores in place, of single files or from several backups")
-	}
-	return nil
-}
-
 // checkRestore completes a restore with what its target node finds, and returns why it cannot work there.
 func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, dryRun bool) error {
 	holds := restorehold.List(s)
 	isOnSource := transfers.HasSource(t) && t.GetFromNodeId() == t.GetToNodeId()
 	// A partial copy must not be kept for a revert.
 	t.InPlace = isOnSource && slices.ContainsFunc(transfers.Names(t), func(name string) bool { return holds.Partial(t.GetToNodeId(), name) })
-	if err := checkVersions(s, t); err != nil {
-		return err
-	}
 	for _, dir := range transfers.Paths(t) {
 		if own := grants.DaemonPath(s.Node(t.GetToNodeId()).GetDescription(), dir); own != "" {
 			return model.Errorf(model.Denied, "%s overlaps %s, which the daemon of node %s uses: restore it into a volume with --as",
@@ -84,13 +56,13 @@ func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.V
 		err = m.checkDirectories(ctx, t, true)
 	}
 	if err == nil {
-		err = m.measureBackups(ctx, s, t)
+		err = m.measureBackups(ctx, t)
 	}
 	if err != nil {
 		return err
 	}
 	freed := uint64(0)
-	if err = checkRestoreRoom(t, target, freed); err != nil && prunes(s, t.GetToNodeId()) {
+	if err = checkRestoreRoom(t, target, freed); err != nil && prunes(s) {
 		if target, freed, err = m.prune(ctx, t, target, dryRun); err != nil {
 			return err
 		}
@@ -98,7 +70,7 @@ func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.V
 	}
 	if err != nil && t.GetReplace() && isOnSource && len(t.GetVolumes()) > 0 {
 		t.InPlace = true
-		err = cmp.Or(checkVersions(s, t), checkRestoreRoom(t, target, freed))
+		err = checkRestoreRoom(t, target, freed)
 	}
 	return err
 }
@@ -162,10 +134,10 @@ func dropSkipped(t *skepv1.VolumeTransfer) (warnings []string, _ error) {
 }
 
 // measureBackups sets the sizes of a restore, unless the caller has set that of a backup which it uses whole.
-func (m *Mover) measureBackups(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+func (m *Mover) measureBackups(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	parts := transfers.ByBackup(t)
 	isWhole := t.GetBytes() > 0 && len(parts) == 1 && len(t.GetDirectories()) == 0 && t.GetPath() == "" && !t.GetBackup().GetAll()
-	if isWhole || !isCurrent(s, t.GetToNodeId()) {
+	if isWhole {
 		return nil
 	}
 	total, isLowerBound := uint64(0), false

@@ -83,10 +83,10 @@ func noRoom(t *skepv1.VolumeTransfer, what string, free, need int64, more string
 		"or choose another node%[5]s", t.GetTo(), units.HumanSize(float64(free)), units.HumanSize(float64(need)), what, more)
 }
 
-// prunes reports whether a node is to remove unneeded images when a restore lacks room.
-func prunes(s *store.Snapshot, nodeID string) bool {
+// prunes reports whether nodes are to remove unneeded images when a restore lacks room.
+func prunes(s *store.Snapshot) bool {
 	on, _ := imagecopies.AutoPrune(s.Whole())
-	return on && isCurrent(s, nodeID)
+	return on
 }
 
 // prune has the target node of a restore free space, and describes it again. With dryRun, it returns what that would free.

@@ -14,9 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -33,15 +31,8 @@ const (
 	minRate = 100_000
 )
 
-// Read returns what the calling user may see, once the swarm's level allows transfers and backups.
-func (m *Mover) Read(ctx context.Context) (*store.Snapshot, error) {
-	featurelevel.Await(ctx, m.cfg.State, feature.LevelStorage)
-	s, err := m.users.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return s, featurelevel.Require(s, feature.LevelStorage, "moves and backups of volumes")
-}
+// Read returns what the calling user may see.
+func (m *Mover) Read(ctx context.Context) (*store.Snapshot, error) { return m.users.Read(ctx) }
 
 // withSlot calls f with the slot that a user has named.
 func (m *Mover) withSlot(

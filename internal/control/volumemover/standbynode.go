@@ -26,7 +26,7 @@ import (
 func (r *replication) describeSource(ctx context.Context) (*skepv1.VolumeTransfer, error) {
 	t, b := proto.CloneOf(r.group.Failover), r.group.Current
 	t.Id, t.ToNodeId, t.To, t.Standby = b.GetId(), b.GetNodeId(), b.GetNode(), &skepv1.StandbyLocator{Id: b.GetId()}
-	if err := cmp.Or(r.group.Refusal, standby.CheckNode(r.cfg.State.View().Node(t.GetFromNodeId()))); err != nil {
+	if err := cmp.Or(r.group.Refusal, transfers.CheckNode(r.cfg.State.View().Node(t.GetFromNodeId()))); err != nil {
 		return nil, err
 	}
 	source, err := r.call(ctx, t.GetFromNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)})
@@ -43,7 +43,7 @@ func (r *replication) checkCurrent(ctx context.Context, t *skepv1.VolumeTransfer
 	if to == nil || to.GetId() == t.GetFromNodeId() {
 		return errNoStandbyNode
 	}
-	if err := cmp.Or(standby.CheckNode(to), gather(s, t)); err != nil {
+	if err := cmp.Or(transfers.CheckNode(to), gather(s, t)); err != nil {
 		return err
 	}
 	return chooseTarget(ctx, s, t, nil, check)
@@ -53,7 +53,7 @@ var errNoStandbyNode = &model.Error{Kind: model.NotFound, Text: "the standby nee
 
 // checkStandbyNode fails if the volumes could not take their names on the target node.
 func (r *replication) checkStandbyNode(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	if err := standby.CheckNode(r.cfg.State.View().Node(t.GetToNodeId())); err != nil {
+	if err := transfers.CheckNode(r.cfg.State.View().Node(t.GetToNodeId())); err != nil {
 		return model.Errorf(model.Denied, "%w", err) // so that chooseTarget tries the next
 	}
 	_, err := r.describeTarget(ctx, t)

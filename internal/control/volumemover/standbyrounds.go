@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -170,13 +169,10 @@ func (r *replication) round(ctx context.Context, d *run) error {
 	if _, err := r.call(ctx, d.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_SEAL, Transfer: d.t}); err != nil {
 		return err
 	}
-	storesFiles := r.cfg.State.View().Allows(feature.LevelSafeguards)
 	return r.record(ctx, func(b *skepv1.Standby) {
 		b.Seal = &skepv1.StandbySeal{Directory: r.next, Time: d.t.GetStandby().GetTime(), Volumes: d.t.GetVolumes()}
 		b.PausedMillis, b.CopiedBytes, b.Error = capture.GetPausedMillis(), copied, ""
-		if storesFiles {
-			b.CheckedFiles = capture.GetCheckedFiles()
-		}
+		b.CheckedFiles = capture.GetCheckedFiles()
 	})
 }
 

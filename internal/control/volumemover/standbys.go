@@ -80,7 +80,7 @@ func (m *Mover) standbyJobs(s *store.Snapshot) map[string]func(context.Context) 
 	for _, b := range standby.Kept(s) {
 		isCurrent := slices.ContainsFunc(groups, func(g standby.Group) bool { return g.Current.GetId() == b.GetId() })
 		isIdle := !isCurrent && !transfers.StandbyInUse(s, b.GetId())
-		if b.KeptBytes == nil && isIdle && checkKeeper(s, s.Node(b.GetNodeId())) == nil {
+		if b.KeptBytes == nil && isIdle && checkKeeper(s.Node(b.GetNodeId())) == nil {
 			jobs["trim "+b.GetId()] = m.retrying(cleanupDelay, func(ctx context.Context) error { return m.trimStandby(ctx, b) })
 		}
 	}

@@ -7,21 +7,20 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/volumemover"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestVolumeOfAnotherTeam starts transfers for a removed service whose record still names a volume.
 func TestVolumeOfAnotherTeam(t *testing.T) {
 	for volume, denied := range map[string]bool{"blog_data": true, "shop_data": false, "unowned": false} {
 		anna, _, state := fixture.Teams(t)
-		fixture.RaiseLevel(t, state, feature.LevelStorage)
 		record := &skepv1.SlotVolumes{
 			Service: "shop_db", Slot: 1, Current: &skepv1.VolumeCopy{NodeId: "n1", Volumes: []*skepv1.LocalVolume{{Name: volume}}},
 		}
-		if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return volumes.Put(tx, rand.Reader, record) }); err != nil {
+		if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return oldslots.Put(tx, record) }); err != nil {
 			t.Fatal(err)
 		}
 		m := volumemover.New(volumemover.Config{State: state, Random: rand.Reader})

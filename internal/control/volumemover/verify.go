@@ -54,8 +54,6 @@ func (m *Mover) verifyStandby(ctx context.Context, t *skepv1.VolumeTransfer, acc
 	case err != nil:
 		return nil, fmt.Errorf("verify the standby copy of %s: %w; if that keeps failing, add --accept-damage to use it unverified",
 			volumes.SlotName(t.GetSlots()[0]), err)
-	case found == nil:
-		return &skepv1.StandbyVerification{Error: "node " + t.GetTo() + " runs a version of Skep before 1.1.0, which stores no checksums"}, nil
 	case len(found.GetDamaged()) > 0 && !acceptDamage:
 		return nil, model.Errorf(model.Precondition, "the standby copy of %s on node %s is damaged in %s: bring back the data on node %s, "+
 			"restore a backup if there is one, or add --accept-damage to use the copy as it is",

@@ -35,12 +35,11 @@ func TestVerifyStandby(t *testing.T) {
 		// refusal is a part of the error without --accept-damage, and result a part of the verification.
 		refusal, result string
 	}{
-		"intact":        {found(&skepv1.StandbyVerification{VerifiedBytes: 4711}), "", "4711"},
-		"no checksums":  {found(&skepv1.StandbyVerification{Error: "no checksums"}), "", "no checksums"},
-		"an older node": {new(skepv1.VolumeReply), "", "node w2 runs a version of Skep before 1.1.0"},
-		"no answer":     {nil, "the connection ended", "the connection ended"},
-		"damaged":       {found(&skepv1.StandbyVerification{Damaged: []string{"data/a", "data/b"}}), `"data/a", "data/b":`, "data/b"},
-		"much damage":   {found(&skepv1.StandbyVerification{Damaged: slices.Repeat([]string{"data/a"}, 12)}), "at least 2 more", "data/a"},
+		"intact":       {found(&skepv1.StandbyVerification{VerifiedBytes: 4711}), "", "4711"},
+		"no checksums": {found(&skepv1.StandbyVerification{Error: "no checksums"}), "", "no checksums"},
+		"no answer":    {nil, "the connection ended", "the connection ended"},
+		"damaged":      {found(&skepv1.StandbyVerification{Damaged: []string{"data/a", "data/b"}}), `"data/a", "data/b":`, "data/b"},
+		"much damage":  {found(&skepv1.StandbyVerification{Damaged: slices.Repeat([]string{"data/a"}, 12)}), "at least 2 more", "data/a"},
 	} {
 		m := New(Config{State: fixture.NewState(t), Dial: answering(c.reply)})
 		failover := &skepv1.VolumeTransfer{Slots: []*skepv1.Slot{{Service: "db", Slot: 1}}, From: "w1", To: "w2"}

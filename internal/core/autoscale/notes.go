@@ -68,9 +68,9 @@ func (p *Plan) Blind() (text string, lasted time.Duration) {
 		return "", 0
 	}
 	if p.blindToCPU() {
-		return "no node reports the CPU use of its tasks: they must run on reachable nodes with Skep 0.10.0 or later", lasted
+		return "no node reports the CPU use of its tasks: they must run on reachable nodes with Skep", lasted
 	}
-	return "no router reports its requests: HTTPS must be enabled, on reachable nodes with Skep 0.10.0 or later", lasted
+	return "no router reports its requests: HTTPS must be enabled, on reachable nodes with Skep", lasted
 }
 
 func rounded(n float64) string { return strconv.FormatFloat(math.Round(n*100)/100, 'f', -1, 64) }

@@ -2,7 +2,6 @@ package backups
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -183,11 +182,14 @@ func (inv *Inventory) addDirectory(u *use) {
 	inv.uses = append(inv.uses, u)
 }
 
-// checkNode uncovers a place whose node would ignore a part of the order to store it.
+// checkNode uncovers a place whose node cannot store it.
 func (inv *Inventory) checkNode(u *use) {
-	if n := inv.s.Node(u.GetNodeId()); n != nil && feature.LevelOf(n.GetDescription()) < feature.LevelRecovery {
-		version := feature.SinceVersion(feature.LevelRecovery)
-		u.uncover(fmt.Sprintf("node %s runs Docker Engine or a version of Skep before %s", u.GetHostname(), version), "upgrade that node")
+	switch n := inv.s.Node(u.GetNodeId()); {
+	case n == nil || feature.Supported(n.GetDescription()):
+	case model.Foreign(n.GetDescription()):
+		u.uncover("node "+u.GetHostname()+" runs Docker Engine", "move the service to a node that runs Skep")
+	default:
+		u.uncover("node "+u.GetHostname()+" runs Skep "+feature.VersionOf(n), "upgrade that node")
 	}
 }
 

@@ -14,12 +14,11 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // swarmWith returns a swarm whose services run on the node n1, or with @NODE on another; old runs version 1.1.0. A service is written as its
@@ -50,12 +49,9 @@ func swarmWith(t *testing.T, all bool, services []string, statuses ...*skepv1.Ba
 		}
 	}
 	state := fixture.NewState(t, objects...)
-	fixture.RaiseLevel(t, state, feature.LevelRecovery)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		err := backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/mnt/nas/backups", All: all})
-		for _, record := range records {
-			err = errors.Join(err, volumes.Put(tx, rand.Reader, record))
-		}
+		err = errors.Join(err, oldslots.Put(tx, records...))
 		for _, status := range statuses {
 			err = errors.Join(err, backups.Put(tx, rand.Reader, status))
 		}
@@ -161,7 +157,7 @@ func TestInventory(t *testing.T) {
 		},
 		"an old node keeps the backups of labels": {
 			all: true, services: []string{"a_x x:/x /srv/x:/dir @old skep.backup=@daily"},
-			want: []string{"volumes/a_x.1: x", "NOT_COVERED /dir: node old runs Docker Engine or a version of Skep before 1.2.0"},
+			want: []string{"volumes/a_x.1: x", "NOT_COVERED /dir: node old runs Skep 1.1.0"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -46,9 +46,9 @@ func Served(s *store.Snapshot, claims []routes.ServedHost) (certificates []*skep
 	return certificates
 }
 
-// HTTPResponses returns the responses to the pending HTTP-01 challenges of the claims, by HOST/TOKEN. If there are any, it
-// also returns the thumbprint of the ACME account key, which older routers need.
-func HTTPResponses(s *store.Snapshot, claims []routes.ServedHost) (responses map[string]string, thumbprint string) {
+// HTTPResponses returns the responses to the pending HTTP-01 challenges of the claims, by HOST/TOKEN.
+func HTTPResponses(s *store.Snapshot, claims []routes.ServedHost) (responses map[string]string) {
+	var thumbprint string
 	for _, c := range claims {
 		if token := Records().Get(s.Whole(), c.Host).GetOrder().GetToken(); token != "" && c.Own == "" {
 			if responses == nil {
@@ -57,5 +57,5 @@ func HTTPResponses(s *store.Snapshot, claims []routes.ServedHost) (responses map
 			responses[c.Host+"/"+token] = token + "." + thumbprint
 		}
 	}
-	return responses, thumbprint
+	return responses
 }

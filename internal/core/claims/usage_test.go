@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/claims"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -21,7 +20,7 @@ func TestMayTake(t *testing.T) {
 		Ipam: &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.0.0.0/28"}}},
 	}
 	tx := store.Begin(store.Empty(), 1, time.Time{})
-	err := errors.Join(tx.Create(n), tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), tx.SetPolicy(rand.Reader, &skepv1.SwarmPolicy{
+	err := errors.Join(tx.Create(n), tx.SetPolicy(rand.Reader, &skepv1.SwarmPolicy{
 		Teams: []*skepv1.Team{{Name: "a", Stacks: []string{"shop", "shop_x"}}, {Name: "b", Stacks: []string{"shop_eu"}}},
 	}))
 	for _, name := range []string{"Shop_web", "shop_x_web", "shop_eu_web"} {

@@ -11,10 +11,10 @@ import (
 )
 
 // requested returns a new volume after the leader has decided to create it.
-func requested(name string, portable bool) *api.Volume {
+func requested(name string) *api.Volume {
 	v := testVolume(name, api.VolumeAccessMode_SINGLE_NODE, api.VolumeAccessMode_NONE)
 	v.Id, v.VolumeInfo = "id", nil
-	v, _ = Decide(View{Volume: v, HasController: true, Portable: portable}, time.Time{}).Changes[0].Object.(*api.Volume)
+	v, _ = Decide(View{Volume: v, HasController: true}, time.Time{}).Changes[0].Object.(*api.Volume)
 	return v
 }
 
@@ -22,12 +22,13 @@ func TestStorageName(t *testing.T) {
 	for name, want := range map[string]string{
 		"data": "data-id", "Shop_db.data": "shop-db-data-id", "1st": "v-1st-id", strings.Repeat("x", 60): strings.Repeat("x", 37) + "-id",
 	} {
-		if got := StorageName(requested(name, true)); got != want {
+		if got := StorageName(requested(name)); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
-	v := requested("shop_data", false)
-	if plan := Decide(View{Volume: v, HasController: true, Portable: true}, time.Time{}); len(plan.Changes) > 0 ||
+	v := requested("shop_data")
+	setNote(v, storageNameKey, "")
+	if plan := Decide(View{Volume: v, HasController: true}, time.Time{}); len(plan.Changes) > 0 ||
 		StorageName(v) != "shop_data-id" {
 		t.Errorf("a volume that was requested before an upgrade is named %s, and changes: %v", StorageName(v), plan.Changes)
 	}
@@ -51,7 +52,7 @@ func TestPlaced(t *testing.T) {
 	for want, wishes := range map[string]*api.TopologyRequirement{
 		"requires cab, prefers cb": nil, "requires xab, prefers b": {Requisite: in("x", "a", "b")}, "requires , prefers x": {Preferred: in("x")},
 	} {
-		v := requested("data", true)
+		v := requested("data")
 		v.Spec.AccessibilityRequirements = wishes
 		placed := Placed(v, slices.Values(nodes), nodes[2]).GetSpec().GetAccessibilityRequirements()
 		if got := fmt.Sprintf("requires %s, prefers %s", zones(placed.GetRequisite()), zones(placed.GetPreferred())); got != want {

@@ -25,9 +25,6 @@ type View struct {
 	Removed func(nodeID string) time.Time
 	// HasController is whether a node runs the controller of the volume's driver.
 	HasController bool
-	// Portable is whether all managers support LevelVolumes, so that a later leader repeats a creation under the same
-	// name.
-	Portable bool
 }
 
 // Decide returns the changes to a volume's record and tasks that need no driver: it records which attachments to begin
@@ -47,7 +44,7 @@ func Decide(view View, now time.Time) model.Plan {
 	}
 	d := decision{View: view, v: model.Clone(old), now: now}
 	if old.GetVolumeInfo() == nil && view.HasController && Adopted(old) == "" {
-		if view.Portable && note(old, requestedKey) == "" {
+		if note(old, requestedKey) == "" {
 			setNote(d.v, storageNameKey, portableName(old))
 		}
 		setNote(d.v, requestedKey, "true")

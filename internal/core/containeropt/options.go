@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -12,42 +11,11 @@ import (
 )
 
 const (
-	// OptionsLabel is the engine label that advertises the newest generation of service options that a node supports.
-	// A node without it ignores all options, as Docker Engines do.
+	// OptionsLabel is the engine label of the nodes that apply service options. Docker Engines ignore those.
 	OptionsLabel = "skep.options"
-	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
+	// OptionsNewest is its value. Leaders of 1.2.0 compare it with the option that a service needs.
 	OptionsNewest = "9"
 )
-
-// OptionGeneration returns the generation that introduced the option in a service label.
-func OptionGeneration(label string) int {
-	switch strings.TrimPrefix(label, optionPrefix) {
-	case secretEnvOption:
-		return 9
-	case ReadyHostOption:
-		return 8
-	case csiOption, csiDriverOption:
-		return 7
-	case readyOption:
-		return 6
-	case "userns":
-		return 5
-	case "oom-score-adj", "umask", storageOpt:
-		return 4
-	case postStart, preStop:
-		return 3
-	case "mac-address":
-		return 2
-	default:
-		return 1
-	}
-}
-
-// KnowsOption reports whether a node with these engine labels supports the option in a service label.
-func KnowsOption(engine map[string]string, label string) bool {
-	generation, err := strconv.Atoi(engine[OptionsLabel])
-	return err == nil && generation >= OptionGeneration(label)
-}
 
 // optionPrefix is the prefix of the service labels that Skep interprets.
 const optionPrefix = "skep."

@@ -42,7 +42,4 @@ func TestReadProbe(t *testing.T) {
 			t.Errorf("%q: got %v, want %q", value, err, want)
 		}
 	}
-	if KnowsOption(map[string]string{OptionsLabel: "5"}, workload.ReadyLabel) || !KnowsOption(map[string]string{OptionsLabel: OptionsNewest}, workload.ReadyLabel) {
-		t.Error("readiness probes must pass over older nodes, and only those")
-	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -27,7 +26,7 @@ var composeKey = regexp.MustCompile(`\bservices\.[\w.-]+`)
 
 // NoteCause adds to the summary of a failed deployment why the first of its services has failed. run may be nil.
 func NoteCause(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) {
-	if !IsFailure(d.GetState()) || !s.Allows(feature.LevelRecovery) {
+	if !IsFailure(d.GetState()) {
 		return
 	}
 	for _, deployed := range run.GetServices() {

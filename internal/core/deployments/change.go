@@ -172,7 +172,7 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 		return "rolled back service " + name
 	case e.Kind == model.Remove:
 		if own.GetName() != "" {
-			Stop(tx, d, Stopped)
+			Stop(d, Stopped)
 			Fail(tx, d, model.CallerName(w.Who)+" removed service "+name)
 		}
 		if !hasServices(tx.Snapshot(), d.GetStack()) {

@@ -51,8 +51,8 @@ func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
 
 // Stop notes that a running deployment, which may be nil, is about to end without a verdict on its services. The first
 // state stays.
-func Stop(tx *store.Tx, d *skepv1.Deployment, state State) {
-	if d != nil && d.GetEnded() == nil && HasSummaries(tx.Snapshot()) {
+func Stop(d *skepv1.Deployment, state State) {
+	if d != nil && d.GetEnded() == nil {
 		d.Stopped = cmp.Or(d.GetStopped(), state)
 	}
 }
@@ -76,7 +76,7 @@ func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, reason string)
 		return nil
 	}
 	if reason != "" {
-		Stop(tx, d, Stopped)
+		Stop(d, Stopped)
 	}
 	Fail(tx, d, reason)
 	if err := keepResult(tx, random, d); err != nil {

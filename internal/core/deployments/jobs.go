@@ -6,7 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -52,9 +51,6 @@ func isAtWork(s *store.Snapshot, service *api.Service) bool {
 // AbandonJobs ends the attempts of the jobs and migrations of a failed deployment that have failed themselves, and
 // returns their names. Each attempt may apply a part of its changes again. Those with max_attempts make all of these.
 func AbandonJobs(tx *store.Tx, run *skepv1.Deployment) (names []string, err error) {
-	if !tx.Snapshot().Allows(feature.LevelRecovery) {
-		return nil, nil
-	}
 	for _, deployed := range run.GetServices() {
 		service := tx.Snapshot().Service(deployed.GetServiceId())
 		spec := service.GetSpec()

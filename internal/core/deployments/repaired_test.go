@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -15,7 +14,6 @@ import (
 
 func TestRollbacksOfServicesRepair(t *testing.T) {
 	state := fixture.NewState(t, fixture.Cluster())
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	for _, step := range []struct {
 		summary *skepv1.DeploymentSummary
 		want    string

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -32,7 +31,7 @@ type Rollback struct {
 func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) {
 	run, stack := r.Run, r.Run.GetStack()
 	revision := history.RevisionOfRollback(tx, stack)
-	if revision == 0 || run.GetPerson() == nil || !tx.Snapshot().Allows(feature.LevelRecovery) {
+	if revision == 0 || run.GetPerson() == nil {
 		return "", nil
 	}
 	id, err := model.NewID(random)

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -34,9 +33,6 @@ const (
 func Histories() store.Collection[*skepv1.DeploymentHistory] {
 	return store.Collection[*skepv1.DeploymentHistory]{Kind: model.DeploymentHistoryKind, Description: "shown by skep deployments"}
 }
-
-// HasSummaries reports whether a swarm keeps summaries.
-func HasSummaries(s *store.Snapshot) bool { return s.Allows(feature.LevelSafeguards) }
 
 // Summaries returns those of a stack, the newest first. They have the keys of their logs, so users get only [Public] ones.
 func Summaries(s *store.Snapshot, stack string) []*skepv1.DeploymentSummary {

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -20,7 +19,6 @@ import (
 func newState(t *testing.T) *replica.Memory {
 	t.Helper()
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	return state
 }
 

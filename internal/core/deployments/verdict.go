@@ -125,7 +125,7 @@ func AddWarnings(d *skepv1.DeploymentSummary, texts []string) {
 // Submit hands the summary with an ID to the deployment that the leader runs, and returns its ID. It creates one for a
 // client that has none, and returns "" if the swarm cannot keep it.
 func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1.Deployment, joined bool) (string, error) {
-	if !HasSummaries(tx.Snapshot()) || !hasRoomForSummaries(tx.Snapshot(), run.GetStack()) {
+	if !hasRoomForSummaries(tx.Snapshot(), run.GetStack()) {
 		return "", nil
 	}
 	if id == "" {

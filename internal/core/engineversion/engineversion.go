@@ -29,14 +29,3 @@ func Skep(engine string) string {
 	}
 	return skep
 }
-
-// ForAnyNode lowers the API version in the path of a request to one that nodes of Skep 1.1 serve too. Later versions
-// change none of the requests that Skep sends itself.
-func ForAnyNode(path string) string {
-	for _, newer := range []string{"/v1.56/", "/v1.57/"} {
-		if rest, found := strings.CutPrefix(path, newer); found {
-			return "/v1.55/" + rest
-		}
-	}
-	return path
-}

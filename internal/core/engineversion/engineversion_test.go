@@ -18,11 +18,3 @@ func TestEngineVersion(t *testing.T) {
 		}
 	}
 }
-
-func TestForAnyNode(t *testing.T) {
-	for path, want := range map[string]string{"/v1.57/info": "/v1.55/info", "/v1.41/info": "/v1.41/info", "/_ping": "/_ping", "": ""} {
-		if got := ForAnyNode(path); got != want {
-			t.Errorf("%q became %q, want %q", path, got, want)
-		}
-	}
-}

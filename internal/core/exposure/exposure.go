@@ -13,7 +13,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -45,7 +44,7 @@ func knownTo(s *store.Snapshot, n *api.Node) *skepv1.FormerManager {
 // RoleChanged records what a node knew if it is demoted, and forgets that if it is promoted.
 func RoleChanged(tx *store.Tx, random io.Reader, old, n *api.Node) error {
 	switch role := n.GetSpec().GetDesiredRole(); {
-	case role == old.GetSpec().GetDesiredRole() || !tx.Snapshot().Allows(feature.LevelRecovery):
+	case role == old.GetSpec().GetDesiredRole():
 		return nil
 	case role == api.NodeRole_MANAGER:
 		return forget(tx, n.GetId())
@@ -57,9 +56,6 @@ func RoleChanged(tx *store.Tx, random io.Reader, old, n *api.Node) error {
 // that has stopped as a worker has deleted its state.
 func NodeRemoved(tx *store.Tx, random io.Reader, n *api.Node) error {
 	s := tx.Snapshot()
-	if !s.Allows(feature.LevelRecovery) {
-		return nil
-	}
 	r, hasState := records().Get(s, n.GetId()), n.GetCertificate().GetRole() == api.NodeRole_MANAGER
 	isForced := r != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN
 	if !hasState && !isForced {

@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/exposure"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -28,7 +27,6 @@ func newSwarm(t *testing.T) swarm {
 	n.Certificate = &api.Certificate{Role: api.NodeRole_MANAGER}
 	secret := &api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "key"}, Data: []byte("one")}}
 	s := swarm{t, fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), n, secret)}
-	s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	s.setRecoveryKey("old")
 	return s
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -29,7 +28,6 @@ import (
 func TestStories(t *testing.T) {
 	golden.Stories(t, func(t *testing.T) golden.Executor {
 		w := &story{t: t, state: store.Empty(), clock: time.Date(2030, 1, 1, 0, 10, 0, 0, time.UTC)}
-		w.write(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelWorkloads, "") })
 		return func(_ int, words []string) []string {
 			w.out = nil
 			w.execute(words[0], append(words[1:], "", ""))

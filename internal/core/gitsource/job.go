@@ -83,12 +83,10 @@ func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
 	order := &skepv1.GitOrder{
 		Record: r, Variables: variables.Version(s, stack), Version: OrderVersion(r),
 		NodeVersion: s.Node(s.Task(taskID).GetNodeId()).GetDescription().GetEngine().GetLabels()[model.GitLabel],
-		Level:       uint32(s.Level()),
+		Level:       uint32(s.Level()), // the job of a worker of 1.2.0 checks it
+		RunningJob:  deployments.RunningJob(s, stack),
 	}
-	if HasSafeguards(order) {
-		order.RunningJob = deployments.RunningJob(s, stack)
-		completeApply(s, order)
-	}
+	completeApply(s, order)
 	return order, nil
 }
 

@@ -3,17 +3,14 @@ package gitsource
 import (
 	"io"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // This file keeps the list of a stack's services that are not in its files.
@@ -21,34 +18,10 @@ import (
 // IsOfJob reports whether a caller, as in the audit log, is the job of a stack.
 func IsOfJob(who, stack string) bool { return model.CallerName(who) == JobName(stack) }
 
-// storedLeft returns the list of a record. Before level 22, only the notes of the last commit have named those services.
-func storedLeft(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.LeftServices {
-	if r.GetLeft() != nil {
-		return r.GetLeft()
-	}
-	left := new(skepv1.LeftServices)
-	for service := range s.ServicesOfStack(r.GetSource().GetStack()) {
-		if slices.ContainsFunc(r.GetStatus().GetWarnings(), func(w *skepv1.Warning) bool {
-			return w.GetCode() == string(warning.ServiceLeft) && strings.Contains(w.GetText(), " "+model.NameOf(service)+" is not in the files")
-		}) {
-			left.Services = append(left.Services, &skepv1.LeftService{Id: service.GetId()})
-		}
-	}
-	return left
-}
-
-// MigrateLeft stores the list of a record, before the next status replaces those notes. A failed commit may lack them.
-func MigrateLeft(s *store.Snapshot, r *skepv1.GitRecord) {
-	state := r.GetStatus().GetState()
-	if s.Allows(feature.LevelRecovery) && (state == skepv1.GitStatus_DEPLOYED || state == skepv1.GitStatus_NONE) {
-		r.Left = storedLeft(s, r)
-	}
-}
-
 // Left returns the services that are not in the files, unless they were removed or dismissed, or the stack has been rolled
 // back to a release that had them.
 func Left(s *store.Snapshot, r *skepv1.GitRecord) []*skepv1.LeftService {
-	return slices.DeleteFunc(slices.Clone(storedLeft(s, r).GetServices()), func(l *skepv1.LeftService) bool {
+	return slices.DeleteFunc(slices.Clone(r.GetLeft().GetServices()), func(l *skepv1.LeftService) bool {
 		return l.GetDismissed() || s.Service(l.GetId()) == nil || hasReturned(s, r.GetSource().GetStack(), l)
 	})
 }
@@ -67,8 +40,7 @@ func hasReturned(s *store.Snapshot, stack string, l *skepv1.LeftService) bool {
 }
 
 // DismissLeft accepts the services that are not in the files now.
-func DismissLeft(s *store.Snapshot, r *skepv1.GitRecord) {
-	r.Left = storedLeft(s, r)
+func DismissLeft(r *skepv1.GitRecord) {
 	for _, l := range r.GetLeft().GetServices() {
 		l.Dismissed = true
 	}
@@ -78,10 +50,10 @@ func DismissLeft(s *store.Snapshot, r *skepv1.GitRecord) {
 func NoteLeft(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary, run *skepv1.Deployment) error {
 	s, stack := tx.Snapshot(), d.GetStack()
 	r := Records().Get(s, stack)
-	if r == nil || d.GetState() != deployments.Deployed || !IsOfJob(d.GetWho(), stack) || !s.Allows(feature.LevelRecovery) {
+	if r == nil || d.GetState() != deployments.Deployed || !IsOfJob(d.GetWho(), stack) {
 		return nil
 	}
-	known, left := storedLeft(s, r).GetServices(), new(skepv1.LeftServices)
+	known, left := r.GetLeft().GetServices(), new(skepv1.LeftServices)
 	for service := range s.ServicesOfStack(stack) {
 		if !deployments.Omits(run, service) {
 			continue
@@ -112,6 +84,6 @@ func revisionBefore(s *store.Snapshot, d *skepv1.DeploymentSummary) uint64 {
 
 // TakesRoutes reports whether the deployment of a caller takes routes from the services that are not in its files. The
 // files of a user who does not prune may be only a part of the stack.
-func TakesRoutes(s *store.Snapshot, stack, who string, prunes bool) bool {
-	return s.Allows(feature.LevelRecovery) && (prunes || IsOfJob(who, stack))
+func TakesRoutes(stack, who string, prunes bool) bool {
+	return prunes || IsOfJob(who, stack)
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
@@ -14,7 +13,7 @@ const autoPruneOn = "skep disk auto-prune on"
 // free some.
 func (e *evaluation) autoPruneAdvice(l nodespec.Lack) string {
 	wouldFree := l.Name == nodespec.LacksSpace && strings.Contains(l.Text, imagecopies.UnusedPulled)
-	if !wouldFree || !e.State.Allows(feature.LevelSafeguards) {
+	if !wouldFree {
 		return ""
 	}
 	if on, _ := imagecopies.AutoPrune(e.State); on {

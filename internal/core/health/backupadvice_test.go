@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestAdviceOnBackups gives the service web a volume that the removed service old has used before it.
@@ -61,21 +61,19 @@ func TestAdviceOnBackups(t *testing.T) {
 			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 		})
 		w.node(0, "n1", func(n *api.Node) { // which can take a restore
-			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelStorage)}}
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}}
 		})
 		tx := store.Begin(w.state, w.state.Index()+1, at(0))
-		level := feature.LevelStorage
-		if c.awaited != nil {
-			level = feature.LevelRecovery
-		}
 		errs := []error{
-			tx.RaiseLevel(rand.Reader, level, ""), backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
+			backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
 		}
+		var slots []*skepv1.SlotVolumes
 		for _, service := range []string{"old", "web"} {
-			errs = append(errs, volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+			slots = append(slots, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
 				NodeId: c.node, Hostname: c.node, Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
-			}}))
+			}})
 		}
+		errs = append(errs, oldslots.Put(tx, slots...))
 		if c.status != nil {
 			errs = append(errs, backups.Put(tx, rand.Reader, c.status))
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -47,7 +46,7 @@ func (e *evaluation) withOwnBackups() []*service {
 // uncoveredNotes is one note about all data that has no backup.
 func uncoveredNotes(e *evaluation) []*skepv1.Problem {
 	places := e.inventory().Unaccepted()
-	if len(places) == 0 || !e.State.Allows(feature.LevelRecovery) {
+	if len(places) == 0 {
 		return nil
 	}
 	var services []string
@@ -114,11 +113,6 @@ func (e *evaluation) serviceBackupRemarks(service *api.Service) (list []*skepv1.
 	if !backups.HasOwn(s, service) || len(backups.Gaps(s, service.GetSpec())) > 0 { // which is a problem of its own
 		return nil
 	}
-	if !s.Allows(feature.LevelRecovery) { // uncoveredNotes is silent
-		for _, p := range e.inventory().Uncovered(name) {
-			list = append(list, remark(service, problemcode.BackupOmitsVolume, "%s", backups.Describe(p)))
-		}
-	}
 	if len(e.inventory().SlotsOf(name)) == 0 && e.inventory().AwaitsTask(name) {
 		return append(list, remark(service, problemcode.BackupOmitsVolume,
 			"service %s is not backed up: the swarm knows no data of it until a task has started", name))
@@ -177,7 +171,7 @@ func (e *evaluation) backupNotes(service *api.Service) (notes []string) {
 			notes = append(notes, e.describeBackups(slot))
 		}
 	}
-	if len(slots) > 0 && e.State.Allows(feature.LevelRecovery) {
+	if len(slots) > 0 {
 		for _, p := range e.inventory().Uncovered(name) {
 			notes = append(notes, backups.Describe(p))
 		}

@@ -3,6 +3,7 @@ package health_test
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 func TestBackupProblems(t *testing.T) {
@@ -88,6 +89,7 @@ func TestBackupProblems(t *testing.T) {
 			})
 			w.node(0, "n1", func(n *api.Node) {
 				n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
+				n.Description.Engine.Labels[feature.LevelLabel] = fmt.Sprint(feature.LevelNewest)
 			})
 			w.add(0, 1, "n1", api.TaskState_RUNNING, api.TaskState_RUNNING)
 			status := &skepv1.BackupStatus{
@@ -98,14 +100,13 @@ func TestBackupProblems(t *testing.T) {
 			}
 			tx := store.Begin(w.state, w.state.Index()+1, at(0))
 			if err := errors.Join(
-				tx.RaiseLevel(rand.Reader, feature.LevelStorage, ""),
-				volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "web", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+				oldslots.Put(tx, &skepv1.SlotVolumes{Service: "web", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
 					NodeId: "n1", Hostname: "n1", Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
 				}}),
 				backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Swarm: true, SwarmCopy: result(10*day, tt.swarm, "")}),
 				backups.Put(tx, rand.Reader, status),
 				// A replica that the service no longer has is never reported.
-				volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "web", Slot: 9, Stay: true, Current: &skepv1.VolumeCopy{
+				oldslots.Put(tx, &skepv1.SlotVolumes{Service: "web", Slot: 9, Stay: true, Current: &skepv1.VolumeCopy{
 					NodeId: "n1", Hostname: "n1", Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
 				}}),
 				backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: &skepv1.Slot{Service: "web", Slot: 9}, Target: "nas", Since: old.GetStartedAt()}),

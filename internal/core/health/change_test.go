@@ -2,14 +2,12 @@ package health_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -30,7 +28,7 @@ func (w *world) deploy(second int, edit func(*api.ServiceSpec)) {
 	}
 	tx := store.Begin(w.state, w.state.Index()+1, at(second))
 	for _, err := range []error{
-		tx.RaiseLevel(rand.NewChaCha8([32]byte{}), feature.LevelNewest, ""), rollout.Save(tx, v, record), tx.Update(v), history.Record(tx, history.Author{Who: "ci"}),
+		rollout.Save(tx, v, record), tx.Update(v), history.Record(tx, history.Author{Who: "ci"}),
 	} {
 		if err != nil {
 			w.Fatal(err)

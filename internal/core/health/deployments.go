@@ -41,7 +41,7 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		text += ". Deploy the stack again"
 		if lifecycle.NodeRanOutOfMemory(d.Error) {
 			text += " once the node has free memory"
-		} else if e.lastSubmitted(stack).GetRevision() != 0 || !deployments.HasSummaries(e.State) {
+		} else if e.lastSubmitted(stack).GetRevision() != 0 {
 			text += orRun(rollback.Advise(e.State, rollback.Request{Stack: stack}).Command())
 		}
 		return &skepv1.Problem{Text: text, Command: "skep deploy --name " + stack}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -36,7 +35,7 @@ func TestStatesOfCommits(t *testing.T) {
 			Warnings: warning.ToProto(warning.List(warning.MountReplaced, "db loses its volume")),
 		}}
 		s, err := fixture.NewState(t, &api.Service{Id: "job", Spec: gitsource.JobSpec("shop")}).Update(t.Context(), func(tx *store.Tx) error {
-			return errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), gitsource.Records().Put(tx, rand.Reader, "shop", r))
+			return errors.Join(gitsource.Records().Put(tx, rand.Reader, "shop", r))
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -62,7 +62,7 @@ type source = func(*evaluation) []*skepv1.Problem
 // sources returns the functions that find problems. Problems of equal severity are listed in this order.
 func sources() []source {
 	return []source{
-		reportOnly(managerProblems, nodeProblems, startFaultProblems, pathProblems, networkProblems),
+		reportOnly(managerProblems, nodeProblems, versionProblems, startFaultProblems, pathProblems, networkProblems),
 		lostVolumeProblems, serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
 		reportOnly(cloneProblems),
 		pinnedProblems, volumeProblems, bindProblems,
@@ -104,10 +104,10 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []source {
 	return []source{
-		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
+		deploymentNotes, volumeFindingNotes, bindNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		setupNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes, leftServiceNotes,
-		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes, defaultsNotes,
+		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes,
 		standbyManagerNotes, exposureNotes, workerBackupNotes,
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -76,7 +75,7 @@ func TestKillsAreNotedForADay(t *testing.T) {
 	w := newWorld(t, nil)
 	w.add(1, 1, "n1", running, running)
 	tx := store.Begin(w.state, w.state.Index(), at(100))
-	err := tx.RaiseLevel(rand.Reader, feature.LevelNewest, "")
+	var err error
 	for _, second := range []int{100, 4000} {
 		err = errors.Join(err, timeline.Append(tx, rand.Reader, []timeline.Entry{{Index: 1000, Event: &skepv1.Event{
 			Type: "task-failed", Level: timeline.Error, Service: "web", Count: 2, Time: timestamppb.New(at(second)),

@@ -2,7 +2,6 @@ package health
 
 import (
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
@@ -37,7 +36,7 @@ func setupNotes(e *evaluation) []*skepv1.Problem {
 
 // lacksNotifications reports whether a swarm has services but no target, and no admin has accepted that.
 func (e *evaluation) lacksNotifications() bool {
-	if len(e.services) == 0 || e.State.Scoped() || !e.State.Allows(feature.LevelRecovery) {
+	if len(e.services) == 0 || e.State.Scoped() {
 		return false
 	}
 	return len(notify.Records().List(e.State.Whole(), "")) == 0 && !notify.Settings().Get(e.State).GetDismissed()

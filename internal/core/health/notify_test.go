@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -33,7 +32,7 @@ func TestMissingNotificationsAreANote(t *testing.T) {
 			w.state = tx.Commit(w.state.Index() + 1)
 			return strings.Contains(fmt.Sprint(w.want(60, health.Healthy).GetNotes()), "`skep notify dismiss`")
 		}
-		if !isNotedAfter(func(tx *store.Tx) error { return tx.RaiseLevel(random, feature.LevelRecovery, "") }) || isNotedAfter(end) {
+		if !isNotedAfter(func(*store.Tx) error { return nil }) || isNotedAfter(end) {
 			t.Errorf("%s: the note is missing before, or stays", name)
 		}
 	}

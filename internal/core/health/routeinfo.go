@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -201,8 +200,7 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 		}
 	}
 	if len(without) > 0 {
-		resp.Notes = append(resp.Notes, "there is no router on "+subject("node", without)+": that needs Skep "+
-			feature.SinceVersion(feature.LevelHTTPS)+", so keep it out of DNS and load balancers")
+		resp.Notes = append(resp.Notes, "there is no router on "+subject("node", without)+": keep it out of DNS and load balancers")
 	}
 }
 

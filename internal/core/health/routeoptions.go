@@ -8,9 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -48,26 +46,6 @@ func (e *evaluation) authFault(site routes.Site) authFault {
 		}
 	}
 	return authFault{}
-}
-
-// outdatedRouter is routerFault for a router that is older than the options of some sites.
-func outdatedRouter(n *api.Node, sites []routes.Site) (text string, since time.Time) {
-	if feature.LevelOf(n.GetDescription()) >= feature.LevelSignIn {
-		return "", time.Time{}
-	}
-	advice := ": upgrade to Skep " + feature.SinceVersion(feature.LevelSignIn) + " there"
-	for _, site := range sites {
-		changed := timeOf(site.Service.GetMeta().GetUpdatedAt())
-		if site.Auth.Enabled() {
-			return "is too old for forward authentication, and refuses all requests for service " + site.Name() + advice, changed
-		}
-		for _, key := range feature.ControllerLabels(site.Service.GetSpec().GetAnnotations()) {
-			if text == "" && feature.LabelLevel(key) == feature.LevelSignIn {
-				text, since = "is too old for the label "+key+" of service "+site.Name()+", and ignores it"+advice, changed
-			}
-		}
-	}
-	return text, since
 }
 
 // optionNotes describes what the router does to the requests and responses of a site.

@@ -213,5 +213,5 @@ func (e *evaluation) routerFault(n *api.Node, sites []routes.Site, networks []si
 				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(needed.service.GetMeta().GetUpdatedAt()))
 		}
 	}
-	return outdatedRouter(n, sites)
+	return "", time.Time{}
 }

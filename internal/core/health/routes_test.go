@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
@@ -42,7 +41,7 @@ func newRouteWorld(t *testing.T) (w *world, taskID string) {
 
 func (w *world) setHTTPS(settings *skepv1.HTTPSSettings) {
 	tx := store.Begin(w.state, w.state.Index()+1, at(0))
-	if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, ""), routes.Settings().Put(tx, rand.Reader, settings)); err != nil {
+	if err := errors.Join(routes.Settings().Put(tx, rand.Reader, settings)); err != nil {
 		w.Fatal(err)
 	}
 	w.state = tx.Commit(w.state.Index() + 1)
@@ -127,20 +126,4 @@ func TestAuthServerProblems(t *testing.T) {
 	server.Spec.Annotations.Labels[routes.AuthServerLabel] = "true"
 	w.put(50, server)
 	w.wantRoute(70, "route: route-auth-failing", "login.test/check has no ready task: see `skep explain https://login.test`")
-}
-
-func TestRouterTooOldForOptions(t *testing.T) {
-	w, taskID := newRouteWorld(t)
-	w.node(0, "n1", func(n *api.Node) { n.Description.Engine.Labels[feature.LevelLabel] = "19" })
-	w.node(0, "n2", func(n *api.Node) { n.Description.Engine.Labels[feature.LevelLabel] = "18" })
-	w.wantRoute(20, "", "")
-	label := func(key, value string) {
-		service := model.Clone(w.state.Service(w.state.Task(taskID).GetServiceId()))
-		service.Spec.Annotations.Labels[key] = value
-		w.put(20, service)
-	}
-	label(routes.RateLimitLabel, "5/m")
-	w.wantRoute(31, "router-error: n2 is too old for the label skep.https.rate-limit", "upgrade to Skep 0.29.0")
-	label(routes.AuthLabel, "login.test")
-	w.wantRoute(31, "route: n2 is too old for forward authentication", "refuses all requests")
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
@@ -50,8 +49,7 @@ func withFormerToken(t *testing.T, former, current string, edit func(*api.Servic
 		return &api.Secret{Id: id, Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: name, Labels: labels}, Data: []byte(value)}}
 	}
 	w.write(func(tx *store.Tx) error {
-		return errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""),
-			tx.Create(secret("old", tokenSecret+".1", former)), tx.Create(secret("new", tokenSecret, current)))
+		return errors.Join(tx.Create(secret("old", tokenSecret+".1", former)), tx.Create(secret("new", tokenSecret, current)))
 	})
 	return w
 }

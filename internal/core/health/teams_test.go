@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -31,7 +30,7 @@ func TestTasksOnNodesOfOtherTeams(t *testing.T) {
 		w.add(0, 1, "n1", running, running)
 		tx := store.Begin(w.state, w.state.Index()+1, at(0))
 		policy := &skepv1.SwarmPolicy{Teams: []*skepv1.Team{{Name: "shop", Stacks: []string{"shop"}, Nodes: []string{c.nodes}}}}
-		if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelTeams, ""), tx.SetPolicy(rand.Reader, policy)); err != nil {
+		if err := errors.Join(tx.SetPolicy(rand.Reader, policy)); err != nil {
 			t.Fatal(err)
 		}
 		w.state = tx.Commit(w.state.Index() + 1)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/remedy"
@@ -118,21 +117,4 @@ func findingRemedies(s *store.Snapshot, a remedy.Advisor, f volumes.Finding) []*
 	default:
 		return []*skepv1.Remedy{toOther()}
 	}
-}
-
-// protectionNotes names the services that an upgraded swarm would start without their data, until an admin has decided.
-func protectionNotes(e *evaluation) []*skepv1.Problem {
-	if !e.State.Allows(feature.LevelVolumes) || volumes.Settings(e.State).GetChosen() {
-		return nil
-	}
-	names := volumes.ProtectableServices(e.State)
-	if len(names) == 0 {
-		return nil
-	}
-	const command = "skep volume protect on"
-	return []*skepv1.Problem{{
-		Code: problemcode.VolumesUnprotected, Kind: OfServices, Names: names, Command: command,
-		Text: subject("service", names) + " would start elsewhere on an empty volume after a minute's outage. " +
-			"To wait for the data by default, as new swarms do, run `" + command + "`; `skep volume protect off` keeps it as it is",
-	}}
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -218,7 +217,7 @@ func RecordRollbacks(tx *store.Tx) error {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)
 		if before == nil || after == nil || before.GetSpecVersion().GetIndex() == after.GetSpecVersion().GetIndex() ||
-			!tx.Snapshot().Allows(feature.LevelPolicies) || rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
+			rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
 			continue
 		}
 		known := Of(tx.Snapshot(), before.GetId())

@@ -1,14 +1,12 @@
 package history_test
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -42,7 +40,7 @@ func web(image string) *api.Service {
 func TestRecord(t *testing.T) {
 	s := store.Empty()
 	tx := store.Begin(s, 1, time.Unix(5, 0)) // by a version that remembers nothing
-	if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""), tx.Create(web("app:0"))); err != nil {
+	if err := errors.Join(tx.Create(web("app:0"))); err != nil {
 		t.Fatal(err)
 	}
 	s = tx.Commit(1)
@@ -84,9 +82,6 @@ func TestRecord(t *testing.T) {
 // remembered as long as the stack is there.
 func TestStack(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	s := tx.Commit(1)
 	at := time.Unix(1000, 0)
 	do := func(author string, fn func(*store.Tx) error) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -21,7 +20,7 @@ func markFailure(tx *store.Tx, failed *api.Service, revision uint64) error {
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	isDeployment := record.GetDeploymentRevision() == revision && !slices.Contains([]string{"", rollbackDigest}, record.GetDeploymentDigest())
 	isRecorded := record.GetFailed().GetDigest() == record.GetDeploymentDigest() || record.GetRollback() != nil
-	if !isDeployment || isRecorded || !tx.Snapshot().Allows(feature.LevelReleases) {
+	if !isDeployment || isRecorded {
 		return nil
 	}
 	record.Failed = &skepv1.FailedDeployment{Digest: record.GetDeploymentDigest(), Revision: revision}

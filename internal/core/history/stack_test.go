@@ -1,14 +1,12 @@
 package history_test
 
 import (
-	"crypto/rand"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -33,9 +31,6 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
-			if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-				t.Fatal(err)
-			}
 			s := tx.Commit(1)
 			deploy := func(author, id, image string) {
 				tx := store.Begin(s, s.Index()+1, time.Unix(int64(1000+s.Index()), 0))
@@ -64,9 +59,6 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 // A deployment with --prune removes a renamed service before it creates the new one.
 func TestRenamingTheOnlyServiceKeepsTheHistory(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	s := tx.Commit(1)
 	write := func(digest, id string) {
 		tx := store.Begin(s, s.Index()+1, time.Unix(1000, 0))

@@ -3,7 +3,6 @@ package history
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -23,8 +22,7 @@ func markRollback(tx *store.Tx, failed *api.Service, revision uint64) error {
 	stack := stackOf(failed.GetSpec())
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	if failed.GetSpec().GetAnnotations().GetLabels()[workload.RollbackLabel] != RollbackStack || record == nil ||
-		record.GetRollback() != nil ||
-		!tx.Snapshot().Allows(feature.LevelWorkloads) {
+		record.GetRollback() != nil {
 		return nil
 	}
 	record.Rollback = &skepv1.StackRollback{ServiceId: failed.GetId(), Failed: revision, After: record.GetNewest()}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -55,7 +54,7 @@ func IncompletePrevious(s *store.Snapshot, service *api.Service) uint64 {
 // succeeded. known are the service's revisions.
 func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) error {
 	current := Current(before, known)
-	if current < 0 || !tx.Snapshot().Allows(feature.LevelSafety) || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
+	if current < 0 || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
 		return nil
 	}
 	record := rollout.Of(tx.Snapshot(), after)

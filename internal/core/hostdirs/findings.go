@@ -5,7 +5,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -51,9 +50,6 @@ type mounter struct {
 
 // mountersOf returns the local bind mounts of running tasks, those of the oldest service first.
 func mountersOf(s *store.Snapshot, local func(nodeID, path string) bool) (list []mounter) {
-	if !s.Allows(feature.LevelProjects) { // findings could not be dismissed
-		return nil
-	}
 	for service := range s.Services() {
 		tasks := running(s, service)
 		if len(tasks) == 0 || volumespec.OptsOutOfStay(service.GetSpec().GetAnnotations()) {

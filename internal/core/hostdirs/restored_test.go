@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -21,7 +20,7 @@ func TestRestoredDirectoryIsNotLeftBehind(t *testing.T) {
 	}
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
 	err := errors.Join(
-		tx.RaiseLevel(rand.Reader, feature.LevelRecovery, ""), tx.Create(node("new")), tx.Create(node("other")),
+		tx.Create(node("new")), tx.Create(node("other")),
 		Save(tx, rand.Reader, &skepv1.BindUses{Service: "web", Uses: []*skepv1.BindUse{
 			use("/srv/media", "gone"), use("/srv/media/thumbs", "gone"), use("/srv/logs", "gone"), use("/srv/media", "other"),
 			use("/srv/media", ""),

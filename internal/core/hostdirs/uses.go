@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -61,7 +60,7 @@ func byAge[T model.Object](a, b T) int {
 // a service with several replicas name no node.
 func Observe(s *store.Snapshot, service *api.Service, now time.Time) *skepv1.BindUses {
 	tasks, spec := running(s, service), service.GetSpec()
-	if len(tasks) == 0 || !s.Allows(feature.LevelProjects) {
+	if len(tasks) == 0 {
 		return nil
 	}
 	stored, binds := usesOf(s, model.NameOf(service)), Binds(tasks[0].GetSpec())

@@ -8,8 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// UnusedPulled is what a node that is low on space calls the images that auto-prune removes with the defaults of any
-// release.
+// UnusedPulled is what a node that is low on space calls the images that it has pulled and that nothing needs.
 const UnusedPulled = "unused pulled images"
 
 func autoPrune() store.Setting[*skepv1.AutoPrune] {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -24,7 +23,7 @@ func TestImageOfTaskIsUsed(t *testing.T) {
 		"a removed service": {"removed", api.TaskState_RUNNING, false},
 	} {
 		tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
-		if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelClients, ""), Keep(tx, rand.Reader, "sha256:1", "app", "n1"),
+		if err := errors.Join(Keep(tx, rand.Reader, "sha256:1", "app", "n1"),
 			tx.Create(&api.Service{Id: "job", Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: "job"}}}),
 			tx.Create(&api.Task{
 				Id: "t1", ServiceId: c.service, DesiredState: c.desired, Status: &api.TaskStatus{State: api.TaskState_PENDING},

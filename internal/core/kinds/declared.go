@@ -95,7 +95,6 @@ func All() []Kind {
 
 		// The swarm itself.
 		{model.LevelKind, Swarm, Everyone, NoInput, Unlisted, nil},
-		{model.ReleaseDefaultsKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.EventsKind, Swarm, Viewers, NoInput, Unlisted, nil}, // each event has its own owner
 		{model.FormerManagerKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.NotifyKind, Swarm, NoUser, NoInput, Unlisted, nil},

@@ -1,24 +1,45 @@
 package kinds
 
 import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// The store refuses a kind that no level lists, so this covers every record that can be stored.
+// kindsInSource returns the kinds of Skep's resources that the product code names in a constant or a declaration.
+func kindsInSource(t *testing.T) (kinds []string) {
+	t.Helper()
+	declaration := regexp.MustCompile(`Kind(?: +=|:) +"(skep\.[a-z-]+)"`)
+	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		source, err := os.ReadFile(path)
+		for _, match := range declaration.FindAllSubmatch(source, -1) {
+			kinds = append(kinds, string(match[1]))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(kinds)))
+}
+
 func TestEveryKindIsDeclared(t *testing.T) {
 	var stored, declared []string
 	for table := range model.TableCount {
 		stored = append(stored, model.Table(table).String())
 	}
-	for _, level := range feature.Levels() {
-		stored = append(stored, level.Kinds...)
-	}
+	stored = append(stored, kindsInSource(t)...)
 	for _, k := range All() {
 		declared = append(declared, k.Name)
 		if k.Owner == 0 || k.Readers == 0 || k.Input == 0 || k.Changes == 0 {

@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -38,9 +37,6 @@ func limited(t *testing.T, most *skepv1.Amounts) *store.Snapshot {
 			if err := tx.Create(&api.Node{Id: n, Description: &api.NodeDescription{Hostname: n}}); err != nil {
 				return err
 			}
-		}
-		if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-			return err
 		}
 		return Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: most})
 	})

@@ -13,7 +13,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -38,16 +37,13 @@ func TestRegistry(t *testing.T) {
 // TestGiven: a node gets credentials with a task that has yet to pull, unless the service has its own.
 func TestGiven(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelClients, ""); err != nil {
-		t.Fatal(err)
-	}
 	for _, password := range []string{"wax", "honey"} {
 		if err := Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.test", Username: "bee", Password: password}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s := tx.Commit(1)
-	if n := s.Len(model.Resources); n != 2 { // the level is one
+	if n := s.Len(model.Resources); n != 1 {
 		t.Errorf("%d records for one registry", n)
 	}
 	task := func(image, auth string, state api.TaskState) *api.Task {
@@ -98,9 +94,6 @@ func TestGiven(t *testing.T) {
 // TestStacksHaveTheirOwn: no stack gets the credentials of another one.
 func TestStacksHaveTheirOwn(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	for _, l := range []*skepv1.RegistryLogin{
 		{Registry: "registry.test", Username: "all"},
 		{Registry: "registry.test", Username: "shop", Stack: "shop"},

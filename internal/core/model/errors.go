@@ -91,7 +91,8 @@ func KindOf(err error) Kind {
 var ErrSequence = &Error{Kind: Conflict, Text: "update out of sequence"}
 
 // ErrUnconfirmed is returned for a read that was not executed because a quorum of managers did not confirm the
-// leadership of the manager that received it. The read may be retried on another manager.
+// leadership of the manager that received it. The read may be retried on another manager. So may a write that gets it
+// from a leader whose state awaits a migration.
 var ErrUnconfirmed = &Error{
 	Kind: Unavailable,
 	Text: "A majority of managers does not confirm that the one which was asked still leads the swarm. " +

@@ -46,8 +46,6 @@ const (
 	AutoPruneKind = "skep.auto-prune"
 	// FormerManagerKind is the kind of the resources that say which credentials a demoted manager knew.
 	FormerManagerKind = "skep.former-manager"
-	// ReleaseDefaultsKind is the kind and name of the resource that says which release's defaults the swarm has.
-	ReleaseDefaultsKind = "skep.release-defaults"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
 	// RestoreHoldKind is the kind of the resources that keep tasks from starting until their data is restored.

@@ -1,18 +1,7 @@
 package netspec
 
-import (
-	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
-)
-
 // PublishAddressLabel is the service label that binds published ports to addresses of the nodes. core/ports reads it.
 const PublishAddressLabel = "skep.publish.address"
-
-// BindsPorts reports whether a node supports PublishAddressLabel.
-func BindsPorts(d *api.NodeDescription) bool {
-	return !model.Foreign(d) && feature.LevelOf(d) >= feature.LevelHosts
-}
 
 // AddressesLabel is the engine label that lists a node's IPv4 addresses, separated by commas. A node with too many
 // addresses omits it.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -18,7 +17,6 @@ import (
 
 func TestVerdictsAreAnnouncedOnce(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	target := &skepv1.NotifyTarget{Name: "ops", Deployments: new(true)}
 	record := notify.NewRecord(target, nil)
 	d := &skepv1.DeploymentSummary{

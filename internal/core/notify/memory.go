@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -23,9 +22,6 @@ func isMemoryKill(a *skepv1.Announcement) bool {
 // MemoryKills returns a finding for the last kill of each service's tasks for lack of memory, with each cause.
 // The snapshot is as for Findings.
 func MemoryKills(s *store.Snapshot, now time.Time) (list []Finding) {
-	if !s.Allows(feature.LevelSafeguards) {
-		return nil
-	}
 	for _, k := range timeline.MemoryKillsSince(s, now.Add(-eventMemory)) {
 		if workload.Muted(s.Service(s.IDByName(model.Services, k.Service))) {
 			continue

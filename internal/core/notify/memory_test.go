@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -36,8 +35,7 @@ func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 		kill := timeline.Entry{Index: 1000, Event: &skepv1.Event{
 			Type: "task-failed", Service: c.service, Count: 1, Time: timestamppb.New(now), Text: lifecycle.OutOfMemory(1<<20, c.ofNode),
 		}}
-		if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""),
-			timeline.Append(tx, rand.Reader, []timeline.Entry{kill}, 1, "n1")); err != nil {
+		if err := errors.Join(timeline.Append(tx, rand.Reader, []timeline.Entry{kill}, 1, "n1")); err != nil {
 			t.Fatal(err)
 		}
 		record.Queue = nil

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,9 +19,6 @@ const eventMemory = 30 * time.Minute
 // Outages returns a finding for each recent loss of a node that left services without a running task, whether or not they
 // run again. The snapshot is as for Findings.
 func Outages(s *store.Snapshot, now time.Time) []Finding {
-	if !s.Allows(feature.LevelSafeguards) {
-		return nil
-	}
 	type outage struct {
 		first    *skepv1.Event
 		services []string

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -22,14 +21,6 @@ const (
 	Teams   = "teams"
 	Gotify  = "gotify"
 )
-
-// FormatLevel returns the level that introduced a format.
-func FormatLevel(format string) feature.Level {
-	if slices.Contains([]string{Discord, Teams, Gotify}, format) {
-		return feature.LevelRoutes
-	}
-	return feature.LevelWorkloads
-}
 
 // minKey is the minimum length of a signing key, in bytes.
 const minKey = 16

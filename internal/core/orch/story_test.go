@@ -310,7 +310,7 @@ func (s *story) node(id string, args []string) {
 				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}}
 			})
 		case arg == "upgraded":
-			labels := map[string]string{feature.LevelLabel: strconv.Itoa(int(feature.LevelRecovery))}
+			labels := map[string]string{feature.LevelLabel: strconv.Itoa(int(feature.LevelNewest))}
 			s.editNode(id, func(n *api.Node) {
 				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: labels}}
 			})

@@ -200,7 +200,7 @@ func (w *work) add(s *slot) *item { return w.addOf(w.template(), s) }
 // addOf is add for the spec of a given service.
 func (w *work) addOf(service *api.Service, s *slot) *item {
 	i := &item{Task: NewTask(service, w.Cluster, s.number, s.node, api.TaskState_READY, w.NewID(), w.Clock)}
-	if w.Protected && workload.HasDefaults(i.GetServiceAnnotations()) {
+	if w.Protected {
 		model.SetTaskLabel(i.Task, workload.ProtectedLabel, "true")
 	}
 	w.tasks = append(w.tasks, i)

@@ -37,7 +37,7 @@ func Allows(t *api.Task, n *api.Node) bool {
 
 // IsCheckedBy reports whether a node checks the image and the memory. One that is nil runs nothing, and need not.
 func IsCheckedBy(n *api.Node) bool {
-	return n == nil || feature.LevelOf(n.GetDescription()) >= feature.LevelRecovery
+	return n == nil || feature.Supported(n.GetDescription())
 }
 
 func canRunTwice(a *api.Annotations, task *api.TaskSpec, endpoint *api.EndpointSpec) bool {

@@ -26,7 +26,6 @@ func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state.SetAffinity(affinity.Of(s))
 	state.SetClusterVolumes(clustervol.All(s))
 	state.SetRules(policy.Of(s))
-	state.SetLevel(s.Level())
 	state.Harden(s.Defaults())
 	state.KeepImages(imagecopies.Digests(s))
 	state.Close(s.ClosedNetworks(), reach.RulesIn(s))

@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -32,8 +31,6 @@ type Rule struct {
 	Consent containeropt.Consent
 	// OnNodes is whether nodes check the rule as well, when they have the image.
 	OnNodes bool
-	// Since is the feature level that the rule needs, if it is newer than admission rules are.
-	Since feature.Level
 
 	// read validates and normalizes a value. It is nil if the rule takes no values.
 	read func(value string) (string, error)
@@ -80,7 +77,6 @@ func Rules() []Rule {
 		{
 			Name: RestrictedLabels, Meaning: "labels with reserved keys or other values", find: restrictedLabels, read: readLabelPattern,
 			Values: "KEY[=VALUE]...", ValuesMean: "KEY reserves matching keys, and KEY=VALUE allows matching labels; * is a wildcard",
-			Since: feature.LevelTeams,
 		},
 		{
 			Name: NoRoot, Meaning: "containers that start as root", find: explicitRoot, OnNodes: true,
@@ -89,7 +85,7 @@ func Rules() []Rule {
 		consentRule(containeropt.ConsentDevices, "access to the node's devices, including GPUs"),
 		consentRule(containeropt.ConsentHostNamespaces, "sharing the node's PID, IPC, UTS or cgroup namespace"),
 		pluginsRule(),
-		buildsRule(),
+		consentRule(containeropt.ConsentBuilds, "builds by operators and git jobs"), // it finds nothing in a spec
 	}
 }
 
@@ -97,19 +93,12 @@ func Rules() []Rule {
 func pluginsRule() Rule {
 	r := consentRule(containeropt.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
 	byLabel := r.find
-	r.Since, r.find = feature.LevelStorage, func(s Set, spec *api.ServiceSpec, values []string) []Finding {
+	r.find = func(s Set, spec *api.ServiceSpec, values []string) []Finding {
 		if imagespec.PluginOf(spec.GetTask()) != nil {
 			return []Finding{{key: "plugin", What: "the runtime plugin", Instead: "install it on each node with `docker plugin install`"}}
 		}
 		return byLabel(s, spec, values)
 	}
-	return r
-}
-
-// buildsRule returns the rule that guards containeropt.ConsentBuilds. It applies to builds, and finds nothing in a spec.
-func buildsRule() Rule {
-	r := consentRule(containeropt.ConsentBuilds, "builds by operators and git jobs")
-	r.Since = feature.LevelReleases
 	return r
 }
 

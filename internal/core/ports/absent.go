@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,7 +21,7 @@ func Absent(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	has := map[string]bool{}
 	for n := range s.Nodes() {
 		addrs, reported := n.GetDescription().GetEngine().GetLabels()[netspec.AddressesLabel]
-		if !reported && netspec.BindsPorts(n.GetDescription()) {
+		if !reported && feature.Supported(n.GetDescription()) {
 			return nil
 		}
 		for _, a := range secretspec.ListOf(addrs) {

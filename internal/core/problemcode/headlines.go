@@ -14,6 +14,7 @@ func Headlines() map[string]string {
 		ManagerUnreachable:       "unreachable",
 		ManagerWithoutVote:       "cannot vote",
 		ManagerTooOld:            "a manager is too old",
+		WorkerTooOld:             "a worker is too old",
 		ManagersDistant:          "the managers are far apart",
 		TwoManagers:              "two managers",
 		QuorumAtRisk:             "the quorum is at risk",
@@ -112,7 +113,6 @@ func Headlines() map[string]string {
 		VolumeSeparate:           "a volume has separate copies",
 		DirectorySeparate:        "a directory has separate copies",
 		VolumeUnused:             "a volume is unused",
-		VolumesUnprotected:       "volumes are unprotected",
 		BackupOmitsVolume:        "the backups omit a volume",
 		NotBackedUp:              "data has no backup",
 		NoNotifications:          "problems are not notified",
@@ -134,7 +134,6 @@ func Headlines() map[string]string {
 		GitJobMisplaced:          "its git job is outside the team's nodes",
 		TaskOutOfMemory:          "tasks were killed for lack of memory",
 		NodeRepaired:             "damaged files were set aside",
-		DefaultsAvailable:        "newer defaults are available",
 		CredentialsExposed:       "its credentials are still valid",
 		BackupsOnWorker:          "it has backups with their key",
 	}

@@ -18,6 +18,7 @@ const (
 	ManagerUnreachable = "manager-unreachable"
 	ManagerWithoutVote = "manager-without-vote"
 	ManagerTooOld      = "manager-too-old"
+	WorkerTooOld       = "worker-too-old"
 	ManagersDistant    = "managers-distant"
 	TwoManagers        = "two-managers"
 	QuorumAtRisk       = "quorum-at-risk"
@@ -170,7 +171,6 @@ const (
 	VolumeSeparate      = "volume-separate"
 	DirectorySeparate   = "directory-separate"
 	VolumeUnused        = "volume-unused"
-	VolumesUnprotected  = "volumes-unprotected"
 	BackupOmitsVolume   = "backup-omits-volume"
 	NotBackedUp         = "not-backed-up"
 	NoNotifications     = "no-notifications"
@@ -190,7 +190,6 @@ const (
 	GitJobMisplaced     = "git-job-misplaced"
 	TaskOutOfMemory     = "task-out-of-memory"
 	NodeRepaired        = "node-repaired"
-	DefaultsAvailable   = "defaults-available"
 	CredentialsExposed  = "credentials-exposed"
 	BackupsOnWorker     = "backups-on-worker"
 )

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -92,8 +91,7 @@ func TestIncompleteCopyOfTarget(t *testing.T) {
 	now, slot := time.Now(), &skepv1.Slot{Service: "db", Slot: 1}
 	tx := store.Begin(s, 2, now)
 	good := &skepv1.BackupResult{Snapshot: "a", Volumes: []string{"data"}, StartedAt: timestamppb.New(now), EndedAt: timestamppb.New(now)}
-	if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelRecovery, ""),
-		backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slot, Target: "nas", Good: good})); err != nil {
+	if err := errors.Join(backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slot, Target: "nas", Good: good})); err != nil {
 		t.Fatal(err)
 	}
 	recoveryplan.Choose(tx.Commit(2), r, r.GetPlaces(), []recoveryplan.Repository{{Target: "nas", Series: backups.OwnSeries(slot)}}, now)

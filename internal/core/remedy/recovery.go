@@ -180,7 +180,7 @@ func (a Advisor) revert(record *skepv1.SlotVolumes) dated {
 
 // Recover replaces volumes with a kept standby.
 func (a Advisor) Recover(b *skepv1.Standby) *skepv1.Remedy {
-	if feature.LevelOf(a.s.Node(b.GetNodeId()).GetDescription()) < feature.LevelSafeguards || !a.s.Allows(feature.LevelSafeguards) {
+	if !feature.Supported(a.s.Node(b.GetNodeId()).GetDescription()) {
 		return nil
 	}
 	restore := steps{{Action: skepv1.RemedyStep_RECOVER, Volume: standby.KeptName(a.s, b)}}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
@@ -57,9 +56,6 @@ func (t *trial) run(st *step) error {
 }
 
 func (t *trial) apply(tx *store.Tx, st *step) (err error) {
-	if st.GetIgnoreStandby() && !t.state.Allows(feature.LevelSafeguards) {
-		return errNotApplicable
-	}
 	if t.startsAnyway(st.GetSlot()) {
 		return errNotApplicable
 	}

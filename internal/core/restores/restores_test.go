@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -34,7 +33,6 @@ func withEvents(t *testing.T, s *store.Snapshot, events []*skepv1.Event, objects
 	t.Helper()
 	tx := store.Begin(s, s.Index()+1, hour(0).AsTime())
 	errs := []error{
-		tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""),
 		backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slotOf("db"), Since: hour(0)}),
 	}
 	for _, o := range objects {

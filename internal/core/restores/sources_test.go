@@ -9,18 +9,18 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestFindSeries looks for the backups of removed services. Two replicas have volumes of the same name.
 func TestFindSeries(t *testing.T) {
 	state := fixture.NewState(t, fixture.Cluster())
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) (err error) {
+		var records []*skepv1.SlotVolumes
 		for _, r := range []struct {
 			service      string
 			slot         uint64
@@ -34,11 +34,12 @@ func TestFindSeries(t *testing.T) {
 		} {
 			current := &skepv1.VolumeCopy{NodeId: r.node, Volumes: []*skepv1.LocalVolume{{Source: r.volume, Name: r.volume}}}
 			record := &skepv1.SlotVolumes{Service: r.service, Slot: r.slot, Current: current}
-			if err = errors.Join(err, volumes.Put(tx, rand.Reader, record)); r.good != nil {
+			records = append(records, record)
+			if r.good != nil {
 				err = errors.Join(err, backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: volumes.SlotOf(record), All: true, Good: r.good}))
 			}
 		}
-		return err
+		return errors.Join(err, oldslots.Put(tx, records...))
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func AdviseAfterRegression(s *store.Snapshot, d *skepv1.DeploymentSummary) Advic
 // may refuse the newer schema.
 func (sc *scope) isMigration() bool {
 	spec := sc.Service.GetSpec()
-	return spec != nil && sc.hasDefaults() && runsWhenWritten(spec) && !asksToRerun(spec)
+	return spec != nil && runsWhenWritten(spec) && !asksToRerun(spec)
 }
 
 // changesSpecs reports whether a plan does more than resume rollouts, which would fail again.

@@ -6,12 +6,10 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -38,7 +36,7 @@ func AfterFailure(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.De
 	_, companions := history.Companions(s, d.GetStack())
 	for _, change := range history.ChangesOf(s, d.GetStack(), deployments.Revisions(d)) {
 		service := change.Service
-		if reason := whyKept(s, change, run); reason != "" && !slices.Contains(companions, service) {
+		if reason := whyKept(change, run); reason != "" && !slices.Contains(companions, service) {
 			kept = append(kept, &skepv1.KeptService{Name: change.Name, Reason: reason})
 			continue
 		}
@@ -61,11 +59,10 @@ func AfterFailure(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.De
 }
 
 // whyKept returns why a service of a failed commit is not rolled back, or "".
-func whyKept(s *store.Snapshot, change history.Change, run *skepv1.Deployment) string {
+func whyKept(change history.Change, run *skepv1.Deployment) string {
 	spec, previous := change.Service.GetSpec(), change.Service.GetPreviousSpec()
-	hasDefaults := releasedefaults.Adopted(s)
-	mayReturnJob := asksToRerun(spec) || hasDefaults && !runsWhenWritten(spec, previous)
-	hasSharedData := hasDefaults && spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST
+	mayReturnJob := asksToRerun(spec) || !runsWhenWritten(spec, previous)
+	hasSharedData := spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST
 	hasFailureAction := slices.ContainsFunc(run.GetServices(), func(d *skepv1.DeploymentService) bool {
 		return d.GetName() == change.Name && d.GetHasFailureAction()
 	})
@@ -114,7 +111,7 @@ func Touched(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deploym
 // NoteBroken adds to the summary of a failed deployment which of its services have not recovered, and how to return.
 // down names those for which a wait has failed, as it does for a task that finds no node.
 func NoteBroken(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment, down []string) {
-	if d.GetState() != deployments.Failed || !s.Allows(feature.LevelRecovery) {
+	if d.GetState() != deployments.Failed {
 		return
 	}
 	d.Broken, d.Advice, d.Repaired = nil, "", false

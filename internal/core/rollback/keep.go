@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,12 +45,10 @@ func (sc *scope) keepJobs(p *Plan) {
 		now := step.Service.GetSpec()
 		switch {
 		case !step.Writes, !runsWhenWritten(now, step.Spec), sc.Jobs, asksToRerun(now, step.Spec):
-		case sc.hasDefaults() && step.Spec == nil:
+		case step.Spec == nil:
 			p.keep(step, isJob, "--jobs removes it")
-		case sc.hasDefaults():
+		default:
 			p.keep(step, isJob, "--jobs runs its earlier version")
-		case step.Spec != nil:
-			step.Notes = append(step.Notes, "its earlier version runs again. With the defaults of `"+releasedefaults.Command+"`, it would stay")
 		}
 	}
 }
@@ -63,7 +60,7 @@ func (sc *scope) keepDatabases(p *Plan) {
 	hasOtherChange := sc.isRolledBack()
 	for _, step := range p.Steps {
 		isProtected := step.Writes && step.Service != nil && step.Spec != nil && volumes.Protects(sc.s, step.Service.GetSpec())
-		if isProtected && sc.hasDefaults() && onlyTagMoved(sc.s, step.Spec, step.Service.GetSpec()) && works(sc.s, step.Service) {
+		if isProtected && onlyTagMoved(sc.s, step.Spec, step.Service.GetSpec()) && works(sc.s, step.Service) {
 			databases = append(databases, step)
 		} else if step.Writes {
 			hasOtherChange = true

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -170,6 +169,3 @@ func specNamed(specs []*api.ServiceSpec, name string) *api.ServiceSpec {
 	}
 	return nil
 }
-
-// hasDefaults reports whether the swarm has the defaults of 1.2.
-func (sc *scope) hasDefaults() bool { return releasedefaults.Adopted(sc.s) }

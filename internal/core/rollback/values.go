@@ -173,13 +173,3 @@ func (p *Plan) howToKeep(s *store.Snapshot, former *api.Secret) string {
 	p.advised = append(p.advised, advice)
 	return "; before the next deployment, " + advice
 }
-
-// CheckSupport fails if a dry run has asked for the values of secrets, and a manager was too old to see that. Such a
-// manager restores jobs anyway.
-func CheckSupport(options *skepv1.RollbackOptions, answer *skepv1.RollbackDetails) error {
-	if options.GetSecrets() && answer == nil {
-		return model.Errorf(model.Precondition, "a manager before Skep 1.2.0 cannot restore the values of secrets with a rollback: "+
-			"upgrade the managers, or run `skep secret rollback SECRET`")
-	}
-	return nil
-}

@@ -15,7 +15,7 @@ import (
 
 // This file reads the update status that Docker's managers and Skep before 0.17.0 wrote. No other code parses its message.
 
-// adopt returns the record of a service that has none, or that a leader which does not know records has changed since.
+// adopt adds the rollout that the update status of a service describes to its record, which may be nil.
 func adopt(record *Record, service *api.Service) *Record {
 	if record == nil {
 		record = new(Record)
@@ -31,21 +31,16 @@ func adopt(record *Record, service *api.Service) *Record {
 	if r.GetPhase() == Succeeded && !IsRollback(r) && service.GetSpec().GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE {
 		r.Phase, r.Stable = Monitoring, false // it has completed whether or not its tasks run
 	}
-	if r.GetPaused() && canaryPaused(old, r, service) {
+	if r.GetPaused() && canaryPaused(r, service) {
 		r.Phase = Canary
 	}
-	if old != nil && old.GetLastSpecVersion() == version && IsRollback(old) == IsRollback(r) { // the other leader continued it
-		r.Id, r.Kind, r.ServiceVersion, r.FirstSpecVersion = old.GetId(), old.GetKind(), old.GetServiceVersion(), old.GetFirstSpecVersion()
-		r.Stable, r.Trigger, r.TasksSince = r.GetStable() || old.GetStable(), cmp.Or(old.GetTrigger(), r.GetTrigger()), old.GetTasksSince()
-	} else {
-		if r.GetKind() == AutomaticRollback && old != nil {
-			NoteFailure(old, r.GetTrigger())
-		}
-		r.Id, r.ServiceVersion = Supersede(record, Start{}).GetId(), max(version, old.GetServiceVersion()+1)
-		record.Previous = VerdictStable // such leaders keep the last spec that ran
-		if r.GetKind() == Rollback {
-			record.Previous = VerdictUntried
-		}
+	if r.GetKind() == AutomaticRollback && old != nil {
+		NoteFailure(old, r.GetTrigger())
+	}
+	r.Id, r.ServiceVersion = Supersede(record, Start{}).GetId(), max(version, old.GetServiceVersion()+1)
+	record.Previous = VerdictStable // such leaders keep the last spec that ran
+	if r.GetKind() == Rollback {
+		record.Previous = VerdictUntried
 	}
 	record.Rollouts[len(record.GetRollouts())-1] = r
 	return record
@@ -53,10 +48,9 @@ func adopt(record *Record, service *api.Service) *Record {
 
 // canaryPaused reports whether a paused update may have been in its canary phase, which its status does not show. The
 // orchestrator ends that phase if tasks have been replaced.
-func canaryPaused(old, r *skepv1.Rollout, service *api.Service) bool {
+func canaryPaused(r *skepv1.Rollout, service *api.Service) bool {
 	_, canaries := workload.CanaryOf(service.GetSpec().GetAnnotations())
-	continued := old.GetLastSpecVersion() == r.GetLastSpecVersion() && (old.GetPromoted() || old.GetSkipsCanary())
-	return canaries && !continued && !IsRollback(r) && !PausedByFailure(r)
+	return canaries && !IsRollback(r) && !PausedByFailure(r)
 }
 
 // FromStatus returns the rollout that an update status, which may be nil, describes. It has no ID and no versions.

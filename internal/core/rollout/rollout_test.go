@@ -101,7 +101,7 @@ func TestCommandsChangeOnlyWhatTheyName(t *testing.T) {
 	})
 }
 
-// A leader of an earlier version sees only the update status, and so does the next leader if that one changes it.
+// The migration of a service without a record sees only its update status.
 func TestStatusSurvivesAdoption(t *testing.T) {
 	walk(t, func(t *rapid.T, _ string, _, record *Record) {
 		status := Status(Current(record))
@@ -111,7 +111,7 @@ func TestStatusSurvivesAdoption(t *testing.T) {
 	})
 }
 
-func TestLoadAdoptsWhatAnOlderLeaderChanged(t *testing.T) {
+func TestLoadAdoptsAStatusWithoutARecord(t *testing.T) {
 	all := inputs()
 	record := New()
 	for _, name := range []string{"succeed", "update", "begin", "pause"} {
@@ -122,11 +122,6 @@ func TestLoadAdoptsWhatAnOlderLeaderChanged(t *testing.T) {
 	stored, _ := change.Object.(*api.Resource)
 	if got := Load(stored, service); !proto.Equal(got, record) {
 		t.Errorf("the record %v is loaded as %v", record, got)
-	}
-
-	service.UpdateStatus.State, service.UpdateStatus.Message = api.UpdateStatus_UPDATING, inProgress
-	if r := Current(Load(stored, service)); r.GetId() != 2 || !Active(r) {
-		t.Errorf("after a resume: %v", r)
 	}
 
 	service.SpecVersion.Index = 2

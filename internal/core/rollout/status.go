@@ -133,7 +133,7 @@ func stopFirstText(why skepv1.Rollout_StopFirst) string {
 	case skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME:
 		return "old tasks stop first, because the image has a VOLUME"
 	case skepv1.Rollout_STOP_FIRST_OLD_NODE:
-		return "old tasks stop first, because a node runs a Skep before 1.2"
+		return "old tasks stop first, because a node runs Docker Engine or an outdated Skep"
 	default:
 		return ""
 	}

@@ -136,7 +136,7 @@ func (m *Map) putCertificates(s *store.Snapshot, hosts []string) (challenges boo
 		challenges = challenges || m.challenged[host]
 		delete(m.challenged, host)
 	}
-	responses, _ := certs.HTTPResponses(s, claims)
+	responses := certs.HTTPResponses(s, claims)
 	for key := range responses {
 		host, _, _ := strings.Cut(key, "/")
 		m.challenged[host] = true
@@ -148,14 +148,14 @@ func (m *Map) putCertificates(s *store.Snapshot, hosts []string) (challenges boo
 // until the tasks of a removed service have finished their requests. For the web UI alone, only managers run one.
 func (m *Map) putRouters(s *store.Snapshot) {
 	settings := routes.Settings().Get(s)
-	challenges, thumbprint := certs.HTTPResponses(s, m.claimsOf(maps.Keys(m.challenged)))
+	challenges := certs.HTTPResponses(s, m.claimsOf(maps.Keys(m.challenged)))
 	routers, routing := map[string]*skepv1.RouterSettings{}, routes.Routing(settings)
 	for n := range s.Nodes() {
 		servesUI := settings.GetUi().GetHost() != "" && n.GetRole() == api.NodeRole_MANAGER
 		if links := routes.Links(n); routing(n) && (servesUI || len(m.services.byKey)+len(links) > 0) {
 			routers[n.GetId()] = unchanged(m.routers[n.GetId()], &skepv1.RouterSettings{
 				HttpPort: settings.GetHttpPort(), HttpsPort: settings.GetHttpsPort(), TrustedProxies: settings.GetTrustedProxies(),
-				ProxyProtocol: settings.GetProxyProtocol(), AcmeThumbprint: thumbprint, Links: links,
+				ProxyProtocol: settings.GetProxyProtocol(), Links: links,
 				PublicPort: settings.GetPublicPort(), TrustedHeaders: settings.GetTrustedHeaders(), Challenges: challenges,
 				UiHost: settings.GetUi().GetHost(), UiServed: servesUI,
 			})

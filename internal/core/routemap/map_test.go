@@ -17,7 +17,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/routemap"
@@ -69,7 +68,7 @@ func task(id, serviceID, nodeID string, state api.TaskState) *api.Task {
 func start(t testing.TB) *store.Snapshot {
 	t.Helper()
 	s, _ := write(t, store.Empty(), func(tx *store.Tx) error {
-		return errors.Join(tx.RaiseLevel(crand.Reader, feature.LevelNewest, ""), tx.Create(model.Clone(network)))
+		return errors.Join(tx.Create(model.Clone(network)))
 	})
 	return s
 }
@@ -223,8 +222,7 @@ func TestIncrementsAddUp(t *testing.T) {
 func TestUnrelatedChanges(t *testing.T) {
 	s, _ := write(t, start(t), func(tx *store.Tx) error {
 		engine := &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
-		return errors.Join(tx.RaiseLevel(crand.Reader, feature.LevelEvents, ""),
-			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}), tx.Create(service("web", "a.test")),
+		return errors.Join(routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}), tx.Create(service("web", "a.test")),
 			tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}))
 	})
 	m, _ := routemap.New(s)

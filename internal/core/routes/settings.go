@@ -28,5 +28,5 @@ func Routing(settings *skepv1.HTTPSSettings) func(*api.Node) bool {
 
 // OnErrors returns the value of OnErrorsLabel that applies to a service.
 func OnErrors(settings *skepv1.HTTPSSettings, service *api.Service) string {
-	return cmp.Or(strings.TrimSpace(service.GetSpec().GetAnnotations().GetLabels()[OnErrorsLabel]), settings.GetOnErrors(), ReportErrors)
+	return cmp.Or(strings.TrimSpace(service.GetSpec().GetAnnotations().GetLabels()[OnErrorsLabel]), settings.GetOnErrors(), FailOnErrors)
 }

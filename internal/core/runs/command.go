@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/controlled"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -60,7 +60,7 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 	if slot > 1 {
 		clustervol.ResolveGroups(c.GetMounts(), slices.Collect(clustervol.All(s.Whole())), name, slot)
 	}
-	if node != "" && (!s.Allows(feature.LevelVolumes) || !volumes.Follows(service, slot)) {
+	if node != "" && !volumes.Follows(service, slot) {
 		if spec.GetTask().GetPlacement() == nil {
 			spec.Task.Placement = new(api.Placement)
 		}
@@ -71,19 +71,21 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
-	labels := map[string]string{workload.RunLabel: a.GetName()}
-	dropped := append(feature.ControllerLabels(a), workload.RunLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
-		containeropt.OptionLabel("mac-address"),
-		containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"))
-	dropped = slices.DeleteFunc(dropped, func(key string) bool { return key == secretenv.Label }) // part of the environment
+	kept := map[string]string{workload.RunLabel: a.GetName()}
+	dropped := []string{
+		workload.RunLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
+		containeropt.OptionLabel("mac-address"), containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"),
+	}
 	for key, value := range maps.All(a.GetLabels()) {
 		// Labels of other tools would make proxies route to the command, or add-ons start it again.
 		own := model.IsOwn(key) || strings.HasPrefix(key, "com.docker.stack.")
-		if (own || usedByTemplate(key)) && !slices.Contains(dropped, key) && !strings.HasPrefix(key, routes.Label) {
-			labels[key] = value
+		isOfService := controlled.Label(key) && key != secretenv.Label || // which is part of the environment
+			slices.Contains(dropped, key) || strings.HasPrefix(key, routes.Label)
+		if (own || usedByTemplate(key)) && !isOfService {
+			kept[key] = value
 		}
 	}
-	return labels
+	return kept
 }
 
 // usedByTemplate reports whether a label may be meant for a template such as {{.Service.Labels.env}}. The labels of

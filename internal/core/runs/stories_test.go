@@ -14,7 +14,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -39,7 +38,7 @@ func TestStories(t *testing.T) {
 	golden.Stories(t, func(t *testing.T) golden.Executor {
 		w := &story{t: t, state: store.Empty(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 		w.write(func(tx *store.Tx) error {
-			return cmp.Or(tx.RaiseLevel(w, feature.LevelWorkloads, ""), tx.Create(readyNode("n1")), tx.Create(readyNode("n2")))
+			return cmp.Or(tx.Create(readyNode("n1")), tx.Create(readyNode("n2")))
 		})
 		return func(_ int, words []string) []string {
 			w.out = nil

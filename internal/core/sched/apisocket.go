@@ -10,7 +10,7 @@ func apiSocket(t *api.Task) filter {
 	if apigrant.Of(t.GetServiceAnnotations()).Level == apigrant.None {
 		return filter{}
 	}
-	why := plural("Docker Engine or an older version of Skep ignores the label " + apigrant.Label + " on %s")
+	why := plural("Docker Engine ignores the label " + apigrant.Label + " on %s")
 	return filter{"Socket", why, func(n *node) bool {
 		return n.GetDescription().GetEngine().GetLabels()[apigrant.NodeLabel] != ""
 	}}

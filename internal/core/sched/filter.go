@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -44,15 +45,15 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		s.consent(t),
 		s.signature(t),
 		{readyFilter, plural("%s not available for new tasks"), ready},
+		s.outdated(t),
 		{resourceFilter, plural("insufficient resources on %s"), resources(t)},
 	}
 	all = append(all, options(t)...)
-	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t), s.gitImage(t), projectVolumes(t))
-	all = append(all, s.keptImage(t)...)
+	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t), gitImage(t), projectVolumes(t))
+	all = append(all, s.keptImage(t))
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)
-	all = append(all, s.policies(t)...)
-	all = append(all, boundPorts(t), s.grantedPaths(t))
+	all = append(all, s.policies(t), boundPorts(t), s.grantedPaths(t))
 	all = append(all, s.affinities(t)...)
 	all = append(
 		all,
@@ -111,6 +112,9 @@ func (p pipeline) explain(counts []int) string {
 	}
 	return model.NoSuitableNode + " (" + strings.Join(texts, "; ") + ")"
 }
+
+// runsSkep rejects Docker Engines, and nodes that have not described themselves.
+func runsSkep(n *node) bool { return n.outdated || feature.Supported(n.GetDescription()) }
 
 func ready(n *node) bool { return model.TakesTasks(n.Node) }
 
@@ -189,12 +193,9 @@ func plugins(t *api.Task) []filter {
 	}
 	for _, a := range t.GetNetworks() {
 		name := a.GetNetwork().GetDriverState().GetName()
-		// A node creates such a bridge network locally, unless it is predefined. Skep nodes before 0.5.0 cannot, and
-		// are recognized by their lack of macvlan.
-		makes := name == "bridge" && !netspec.PredefinedNetwork(a.GetNetwork().GetSpec().GetAnnotations().GetName())
 		if name != "" && name != "overlay" {
 			need("network plugin", name, func(e *api.EngineDescription) bool {
-				return hasPlugin(e, "Network", name) && (!makes || hasPlugin(e, "Network", "macvlan"))
+				return hasPlugin(e, "Network", name)
 			})
 		}
 	}
@@ -306,12 +307,7 @@ func boundPorts(t *api.Task) filter {
 	if bound, err := ports.ReadBindings(t.GetServiceAnnotations().GetLabels()); err == nil && len(bound) == 0 {
 		return filter{}
 	}
-	return filter{
-		"Option", plural("Docker Engine or an older version of Skep ignores the label " + netspec.PublishAddressLabel + " on %s"),
-		func(n *node) bool {
-			return netspec.BindsPorts(n.GetDescription())
-		},
-	}
+	return filter{"Option", plural("Docker Engine ignores the label " + netspec.PublishAddressLabel + " on %s"), runsSkep}
 }
 
 func maxReplicas(t *api.Task) func(*node) bool {

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
@@ -19,19 +18,13 @@ func (s *State) KeepImages(digests []string) {
 }
 
 // keptImage rejects nodes that cannot fetch a task's image from other nodes, if the image is in no registry.
-func (s *State) keptImage(t *api.Task) []filter {
+func (s *State) keptImage(t *api.Task) filter {
 	name, digest, _ := strings.Cut(t.GetSpec().GetContainer().GetImage(), "@")
 	if _, kept := slices.BinarySearch(s.keptImages, digest); !kept {
-		return nil
+		return filter{}
 	}
 	why := "image " + strings.ReplaceAll(name, "%", "%%") + " is in no registry, and "
-	takes := func(n *node) bool { return imagespec.TakesImages(n.GetDescription()) }
-	return []filter{
-		{
-			"Image", plural(why + "%s with Docker Engine cannot get it from others"), func(n *node) bool {
-				return takes(n) || !model.Foreign(n.GetDescription())
-			},
-		},
-		{"Image", plural(why + "%s with an older version of Skep cannot get it from others"), takes},
-	}
+	return filter{"Image", plural(why + "%s with Docker Engine cannot get it from others"), func(n *node) bool {
+		return imagespec.TakesImages(n.GetDescription())
+	}}
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 )
 
 // node is a node with the resources that its tasks hold.
@@ -22,6 +23,7 @@ type node struct {
 	byService map[string]int       // active tasks of each service
 	stopping  map[string]int       // the other tasks of each service
 	failures  map[revision][]failure
+	outdated  bool // as feature.Outdated says
 }
 
 // hostPort is a port of the node itself.
@@ -63,7 +65,7 @@ func newNode(n *api.Node) *node {
 
 // reset computes everything from the node's description and tasks.
 func (n *node) reset(description *api.Node) {
-	n.Node = description
+	n.Node, n.outdated = description, feature.Outdated(description.GetDescription())
 	have := description.GetDescription().GetResources()
 	n.cpu, n.memory, n.total = have.GetNanoCpus(), have.GetMemoryBytes(), 0
 	n.generic = make(map[string]*pool)

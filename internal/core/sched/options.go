@@ -98,23 +98,7 @@ func options(t *api.Task) []filter {
 	}
 	o := optionsOf(t)
 	supportsOptions := func(n *node) bool { return n.GetDescription().GetEngine().GetLabels()[containeropt.OptionsLabel] != "" }
-	out := []filter{
-		{
-			"Option", plural("Docker Engine ignores the label " + labels[0] + " on %s"), func(n *node) bool {
-				return supportsOptions(n) || !model.Foreign(n.GetDescription())
-			},
-		},
-	}
-	asked := 0 // the newest generation of options that has a filter
-	for _, label := range labels {
-		if containeropt.OptionGeneration(label) <= asked {
-			continue // an earlier filter covers this generation
-		}
-		asked = containeropt.OptionGeneration(label)
-		out = append(out, filter{"Option", plural("an older version of Skep ignores the label " + label + " on %s"), func(n *node) bool {
-			return containeropt.KnowsOption(n.GetDescription().GetEngine().GetLabels(), label)
-		}})
-	}
+	out := []filter{{"Option", plural("Docker Engine ignores the label " + labels[0] + " on %s"), supportsOptions}}
 	for _, device := range o.CDI {
 		out = append(out, filter{"Device", plural("missing device " + strings.ReplaceAll(device, "%", "%%") + " on %s"), func(n *node) bool {
 			return slices.Contains(containeropt.CDIDevices(n.GetDescription()), device)

@@ -50,17 +50,18 @@ func TestBoundPorts(t *testing.T) {
 		}
 	}
 	c := newCluster()
-	c.put(testNode("docker", skep("6"), func(n *api.Node) { n.Description.Engine.Plugins = nil }))
-	c.put(testNode("old", skep("5")))
+	c.put(testNode("docker"))
+	c.put(testNode("old", skep("21")))
 	c.put(testTask("db", 1, func(t *api.Task) {
 		t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{netspec.PublishAddressLabel: "5432=127.0.0.1"}}
 	}))
 	c.schedule()
 	if got := c.tasks["db.1"].GetStatus().
-		GetErr(); got != "no suitable node (Docker Engine or an older version of Skep ignores the label skep.publish.address on 2 nodes)" {
+		GetErr(); got != "no suitable node (Skep is older than 1.2.0 on 1 node; "+
+		"Docker Engine ignores the label skep.publish.address on 1 node)" {
 		t.Errorf("without a node that binds ports: %q", got)
 	}
-	c.put(testNode("old", skep("6")))
+	c.put(testNode("old", skep("22")))
 	c.schedule()
 	if got := c.tasks["db.1"].GetNodeId(); got != "old" {
 		t.Errorf("after the upgrade the task is on %q", got)

@@ -266,11 +266,9 @@ func (o *oracle) refusal(t *api.Task, n *api.Node) string {
 			return "Resource"
 		}
 	}
-	switch plugins := engine.GetPlugins(); {
-	case len(labels) > 0 && engine.GetLabels()["skep.options"] == "" && plugins[len(plugins)-1].GetName() == "overlay":
-		return "Docker"
+	switch {
 	case len(labels) > 0 && engine.GetLabels()["skep.options"] == "":
-		return "Old"
+		return "Docker"
 	case labels["skep.device"] != "" && !strings.Contains(engine.GetLabels()["skep.cdi"], labels["skep.device"]):
 		return "Device"
 	}
@@ -378,7 +376,7 @@ func (o *oracle) explain(t *api.Task, nodes ...*api.Node) string {
 	need := strings.Join(needs(t)[:min(1, len(needs(t)))], "")
 	for n := len(nodes); n > 0; n-- {
 		for _, f := range []string{
-			"Consent", "Ready", "Resource", "Docker", "Old", "Device", "Volume", "Network", "Overlay", "Constraint", "Platform",
+			"Consent", "Ready", "Resource", "Docker", "Device", "Volume", "Network", "Overlay", "Constraint", "Platform",
 			"HostPort", "MaxReplicas",
 		} {
 			if counts[f] != n {
@@ -391,7 +389,6 @@ func (o *oracle) explain(t *api.Task, nodes ...*api.Node) string {
 			parts = append(parts, map[string]string{
 				"Consent":     fmt.Sprintf("label skep.%s needs an administrator's consent: run `skep allow %s`", strings.TrimSuffix(need, "s"), need),
 				"Docker":      fmt.Sprintf("Docker Engine ignores the label %s on %d %s", firstLabel(t), n, noun),
-				"Old":         fmt.Sprintf("an older version of Skep ignores the label %s on %d %s", firstLabel(t), n, noun),
 				"Device":      fmt.Sprintf("missing device x.org/y=1 on %d %s", n, noun),
 				"Ready":       fmt.Sprintf("%d %s not available for new tasks", n, noun),
 				"Resource":    fmt.Sprintf("insufficient resources on %d %s", n, noun),

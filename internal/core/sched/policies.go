@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 )
@@ -21,7 +20,7 @@ func (s *State) Close(networks []string, egress reach.Rules) {
 }
 
 // policies rejects nodes that would not enforce a task's closed networks or egress restrictions.
-func (s *State) policies(t *api.Task) []filter {
+func (s *State) policies(t *api.Task) filter {
 	what := ""
 	for _, a := range t.GetNetworks() {
 		if slices.Contains(s.closed, a.GetNetwork().GetId()) {
@@ -33,15 +32,10 @@ func (s *State) policies(t *api.Task) []filter {
 		what = "egress is restricted"
 	}
 	if what == "" {
-		return nil
+		return filter{}
 	}
 	what = strings.ReplaceAll(what, "%", "%%")
-	return []filter{
-		{"Policy", plural(what + ", and Docker Engine enforces no policies on %s"), func(n *node) bool {
-			return netspec.EnforcesPolicies(n.GetDescription()) || !model.Foreign(n.GetDescription())
-		}},
-		{"Policy", plural(what + ", and an older version of Skep enforces no policies on %s"), func(n *node) bool {
-			return netspec.EnforcesPolicies(n.GetDescription())
-		}},
-	}
+	return filter{"Policy", plural(what + ", and Docker Engine enforces no policies on %s"), func(n *node) bool {
+		return netspec.EnforcesPolicies(n.GetDescription())
+	}}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -93,6 +94,7 @@ func (m *machine) node(t *rapid.T) {
 		d.Engine.Plugins = append(d.Engine.Plugins, &api.PluginDescription{
 			Type: "Network", Name: rapid.SampledFrom([]string{"overlay", "skep-overlay"}).Draw(t, "kind of node"),
 		})
+		d.Engine.Labels[feature.LevelLabel] = fmt.Sprint(feature.LevelNewest)
 		if rapid.Bool().Draw(t, "generic") {
 			d.Resources.Generic = []*api.GenericResource{discrete("ssd", 2), named("gpu", "y"), named("gpu", "x")}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -238,13 +239,13 @@ func TestFilters(t *testing.T) {
 		"network driver missing": {
 			node: plugin("Network", "bridge"), task: func(t *api.Task) { t.Networks = networkWith("weave") }, want: "Plugin",
 		},
-		"overlay on a Skep node":   {node: plugin("Network", "skep-overlay"), task: func(t *api.Task) { t.Networks = networkWith("overlay") }},
+		"overlay on a Skep node":   {node: encrypting(""), task: func(t *api.Task) { t.Networks = networkWith("overlay") }},
 		"overlay on Docker Engine": {node: plugin("Network", "overlay"), task: func(t *api.Task) { t.Networks = networkWith("overlay") }},
 		"IPv6 on Docker Engine": {
 			node: plugin("Network", "overlay"), task: func(t *api.Task) { t.Networks = networkWith("overlay", "fd00::/64") }, want: "Overlay",
 		},
 		"IPv6 on a Skep node": {
-			node: plugin("Network", "skep-overlay"), task: func(t *api.Task) { t.Networks = networkWith("overlay", "fd00::/64") },
+			node: encrypting(""), task: func(t *api.Task) { t.Networks = networkWith("overlay", "fd00::/64") },
 		},
 		"host network of an engine":  {node: plugin("Network", "host"), task: func(t *api.Task) { t.Networks = networkWith("host") }},
 		"log driver, no log plugins": {node: same, task: func(t *api.Task) { t.LogDriver = &api.Driver{Name: "gelf"} }},
@@ -324,6 +325,7 @@ func TestFilters(t *testing.T) {
 func encrypting(how string) func(*api.Node) {
 	return func(n *api.Node) {
 		n.Description.Engine.Labels[netspec.EncryptionLabel] = how
+		n.Description.Engine.Labels[feature.LevelLabel] = fmt.Sprint(feature.LevelNewest)
 		n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -47,6 +46,8 @@ type State struct {
 	spread map[string]*tally
 	// homes holds the newest task that has run in each slot, where its node may keep its data.
 	homes map[slot]*api.Task
+	// onOutdated holds the tasks that have started on outdated nodes, by ID.
+	onOutdated map[serviceOnNode]map[string]*api.Task
 	// locate says where a task has its data; nil if the swarm has no records of that.
 	locate func(*api.Task) volumes.Location
 	// mounting holds the tasks that hold resources, by the local volumes and directories that they mount.
@@ -59,8 +60,6 @@ type State struct {
 	wake   time.Time
 	// pool holds the cluster volumes and the tasks that have them.
 	pool *clustervol.Pool
-	// level is the swarm's feature level.
-	level feature.Level
 	// rules are the swarm's admission rules.
 	rules policy.Set
 	// defaults are the default security options for containers.
@@ -92,6 +91,7 @@ func New(nodes iter.Seq[*api.Node], tasks iter.Seq[*api.Task]) *State {
 		freed:       make(map[string]bool),
 		spread:      make(map[string]*tally),
 		homes:       make(map[slot]*api.Task),
+		onOutdated:  make(map[serviceOnNode]map[string]*api.Task),
 		mounting:    make(map[string]map[string]*api.Task),
 		absent:      make(map[string]time.Time),
 	}
@@ -123,6 +123,7 @@ func (s *State) Apply(e model.Event) {
 		if e.Kind == model.Remove {
 			s.forget(o.GetId())
 			s.forgetHome(o)
+			s.forgetOutdated(o)
 			return
 		}
 		s.setTask(o)
@@ -290,6 +291,7 @@ func revisionOf(t *api.Task) revision {
 func (s *State) setTask(t *api.Task) {
 	id := t.GetId()
 	s.noteHome(t)
+	s.noteOutdated(t)
 	old := s.known[id]
 	if old != nil && model.HoldsResources(old) && model.HoldsResources(t) && sameHold(old, t) {
 		s.known[id] = t

@@ -10,7 +10,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -29,7 +28,6 @@ type swarm struct {
 func newSwarm(t *testing.T, clientID, claim string) *swarm {
 	t.Helper()
 	s := &swarm{t: t, state: fixture.NewState(t), user: &skepv1.User{Name: "u", Role: "operator"}}
-	fixture.RaiseLevel(t, s.state, feature.LevelSignIn)
 	wantError(t, s.update(func(tx *store.Tx) error {
 		root, err := users.NeedAuthority(tx, rand.Reader, tx.Now())
 		s.audience = signin.Audience(root.Certs[0])

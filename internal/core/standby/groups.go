@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -35,7 +34,7 @@ func (g Group) Slot() *skepv1.Slot { return g.Failover.GetSlots()[0] }
 // Groups returns the groups of the services that have the label, within a snapshot's scope.
 func Groups(s *store.Snapshot) []Group {
 	services := s.ServicesWithLabel(volumespec.StandbyIntervalLabel)
-	if len(services) == 0 || !s.Allows(feature.LevelStandby) {
+	if len(services) == 0 {
 		return nil
 	}
 	slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
@@ -157,13 +156,4 @@ func TasksOn(s *store.Snapshot, nodeID string) (tasks []*api.Task) {
 		}
 	}
 	return tasks
-}
-
-// CheckNode returns why a node cannot take part in a round now.
-func CheckNode(n *api.Node) error {
-	if feature.LevelOf(n.GetDescription()) < feature.LevelStandby {
-		return model.Errorf(model.Precondition, "node %s runs Docker Engine or a version of Skep before %s: upgrade it",
-			model.NodeName(n), feature.SinceVersion(feature.LevelStandby))
-	}
-	return transfers.CheckNode(n)
 }

@@ -20,19 +20,15 @@ func levelSetting() Setting[*skepv1.SwarmLevel] {
 	}
 }
 
-// Level returns the swarm's feature level: the newest that all managers support.
+// Level returns the swarm's feature level. Managers of a lower one take no part in it.
 func (s *Snapshot) Level() feature.Level {
 	r, _ := s.OnlyOf(model.LevelKind)
 	level, err := levelIn(r)
 	if err != nil {
-		return feature.LevelBase // undecodable: use the base level, so that nothing newer is written
+		return feature.LevelBase // undecodable
 	}
 	return max(feature.Level(level.GetLevel()), feature.LevelBase)
 }
-
-// Allows reports whether the records and fields that a level introduces may be written. In a transaction, call it on
-// the transaction's Snapshot.
-func (s *Snapshot) Allows(l feature.Level) bool { return s.Level() >= l }
 
 // CheckManager returns an error if a node cannot be a manager because it does not support the swarm's level.
 func (s *Snapshot) CheckManager(name string, knows feature.Level) error {
@@ -56,33 +52,23 @@ func levelIn(r *api.Resource) (*skepv1.SwarmLevel, error) {
 
 // RaiseLevel raises the swarm's level. It never lowers it. IDs are taken from random.
 func (tx *Tx) RaiseLevel(random io.Reader, to feature.Level, since string) error {
-	if tx.Snapshot().Allows(to) {
+	if tx.Snapshot().Level() >= to {
 		return nil
 	}
-	return levelSetting().Put(tx, random, &skepv1.SwarmLevel{Level: uint32(to), Since: since})
+	return levelSetting().Put(tx, random, &skepv1.SwarmLevel{Level: uint32(to), Since: since, Migrations: tx.Snapshot().Migrations()})
 }
 
-// checkKind rejects internal resources of a kind that not all managers support.
-func (tx *Tx) checkKind(o model.Object) error {
-	kind := ""
-	switch o := o.(type) {
-	case *api.Resource:
-		kind = o.GetKind()
-	case *api.Extension:
-		kind = o.GetAnnotations().GetName()
+// Migrations returns the number of migrations that the state has been through.
+func (s *Snapshot) Migrations() uint32 { return levelSetting().Get(s).GetMigrations() }
+
+// SetMigrations stores that number beside the level, which must have been raised. IDs are taken from random.
+func (tx *Tx) SetMigrations(random io.Reader, done uint32) error {
+	level := levelSetting().Get(tx.Snapshot())
+	if level == nil {
+		return model.Errorf(model.Internal, "count migrations: the swarm has no feature level")
 	}
-	if !model.IsOwn(kind) || kind == model.LevelKind {
-		return nil
-	}
-	needed, ok := feature.KindLevel(kind)
-	switch {
-	case !ok:
-		return model.Errorf(model.Internal, "resources of kind %s belong to no level: add the kind to Levels in core/feature", kind)
-	case !tx.Snapshot().Allows(needed):
-		return model.Errorf(model.Precondition, "not all managers know resources of kind %s: upgrade those that `skep status` names", kind)
-	default:
-		return nil
-	}
+	level.Migrations = done
+	return levelSetting().Put(tx, random, level)
 }
 
 // CheckEntry returns a feature.TooOldError if a manager that supports level known cannot apply a raft log entry the way

@@ -28,7 +28,7 @@ func raise(to feature.Level, since string) func(*Tx) error {
 
 func TestLevelRises(t *testing.T) {
 	s := Empty()
-	if s.Level() != feature.LevelBase || !s.Allows(feature.LevelBase) || s.Allows(feature.LevelBase+1) {
+	if s.Level() != feature.LevelBase {
 		t.Errorf("an empty state has level %d", s.Level())
 	}
 	for _, to := range []feature.Level{2, 2, 5, 3} {
@@ -167,31 +167,9 @@ func TestUnknownFieldsAreKept(t *testing.T) {
 	}
 }
 
-func TestKindsNeedTheirLevel(t *testing.T) {
-	create := func(kind string) error {
-		tx := Begin(Empty(), 1, now())
-		return tx.DefineKind(strings.NewReader(strings.Repeat("x", 100)), kind, "")
-	}
-	for _, news := range feature.Levels() {
-		for _, kind := range news.Kinds {
-			err := create(kind)
-			if early := news.Level > feature.LevelBase && kind != model.LevelKind; early != (model.KindOf(err) == model.Precondition && err != nil) {
-				t.Errorf("%s of level %d on level 1: %v", kind, news.Level, err)
-			}
-		}
-	}
-	if err := create("skep.unheard-of"); err == nil || !strings.Contains(err.Error(), "Levels") {
-		t.Errorf("a kind without a level: %v", err)
-	}
-	if err := create("mine"); err != nil {
-		t.Errorf("a user's kind: %v", err)
-	}
-}
-
-// Every field that the state can have belongs to a level: those of the first are in a list that never
-// changes, and newer ones are in feature.Levels, or nodes report them.
-func TestEveryFieldHasALevel(t *testing.T) {
-	const file = "testdata/level1.txt"
+// A manager of the same level must know every field that another can store.
+func TestStoredFieldsAreListed(t *testing.T) {
+	const file = "testdata/fields.txt"
 	var fields []string
 	seen := make(map[protoreflect.FullName]bool)
 	state := []proto.Message{
@@ -207,18 +185,9 @@ func TestEveryFieldHasALevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := strings.Fields(string(list))
-	for _, news := range feature.Levels() {
-		for _, f := range news.Fields {
-			known = append(known, string(f))
-		}
-	}
-	for _, f := range feature.ReportedFields() {
-		known = append(known, string(f))
-	}
 	for _, f := range fields {
 		if !slices.Contains(known, f) {
-			t.Errorf("%s belongs to no level: give Levels in core/model a new one with it. If only nodes report the field, "+
-				"add it to ReportedFields", f)
+			t.Errorf("%s is new: add it to %s, in a release with a new feature level", f, file)
 		}
 	}
 	for _, f := range known {

@@ -63,9 +63,6 @@ func (tx *Tx) Create(o model.Object) error {
 	if err := tx.refuse(nil, o); err != nil { // first, to avoid leaking out-of-scope names
 		return err
 	}
-	if err := tx.checkKind(o); err != nil {
-		return err
-	}
 	if err := tx.checkCreate(table, o); err != nil {
 		return err
 	}

@@ -8,10 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -57,16 +54,8 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 				errs = append(errs, refer("an exception from rule "+set.GetRule(), cmp.Or(team, `""`)))
 			}
 		}
-		if r, err := policy.ByName(set.GetRule()); err == nil && r.Since != 0 && !s.Allows(r.Since) {
-			return model.Errorf(model.Precondition, "rule %s needs Skep %s on all managers: upgrade them first", r.Name,
-				feature.SinceVersion(r.Since))
-		}
 	}
 	for _, consent := range p.GetAllow() {
-		if r, _ := policy.ForConsent(containeropt.Consent(consent)); r.Since != 0 && !s.Allows(r.Since) {
-			return model.Errorf(model.Precondition, "allowing %s needs Skep %s on all managers: upgrade them first",
-				consent, feature.SinceVersion(r.Since))
-		}
 		if i := slices.IndexFunc(p.GetAdmission(), denies(consent)); i >= 0 {
 			return model.Invalidf("%s is allowed, but rule %s denies it: remove one of the two", consent, p.GetAdmission()[i].GetRule())
 		}
@@ -176,7 +165,7 @@ func KeepStacks(tx *store.Tx, random io.Reader, before teams.Owners) ([]string, 
 	p := cmp.Or(store.PolicyRecord().Get(s), new(skepv1.SwarmPolicy))
 	var names []string
 	for _, stack := range before.Stacks() {
-		if slices.Contains(known, stack) || stackname.ImageOwner(stack, remaining) == "" || !s.Allows(feature.LevelTeams) {
+		if slices.Contains(known, stack) || stackname.ImageOwner(stack, remaining) == "" {
 			continue
 		}
 		name := stack

@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -142,7 +141,7 @@ func writeUsers(tx *store.Tx, random io.Reader, was, p *skepv1.SwarmPolicy, by s
 	return nil
 }
 
-// writer stores each section in the record that older versions read, as far as they would enforce its entries correctly.
+// writer stores each section in a record of its own, as far as that can hold its entries.
 // It collects the other entries in rest.
 type writer struct {
 	tx     *store.Tx
@@ -150,17 +149,34 @@ type writer struct {
 	rest   *skepv1.SwarmPolicy
 }
 
-// split returns the entries that older versions understand, and appends the others to rest.
+// split returns the entries that the record of their section can hold, and appends the others to rest.
 func split[T proto.Message](entries []T, rest *[]T) []T {
-	var older []T
+	var plain []T
 	for _, e := range entries {
-		if level, _ := feature.SettingLevel(e); level < feature.LevelTeams {
-			older = append(older, e)
-		} else {
+		if needsPolicyRecord(e) {
 			*rest = append(*rest, e)
+		} else {
+			plain = append(plain, e)
 		}
 	}
-	return older
+	return plain
+}
+
+// needsPolicyRecord reports whether an entry has a field that is stored only in the record of the whole policy.
+func needsPolicyRecord(entry proto.Message) bool {
+	switch e := entry.(type) {
+	case *skepv1.RuleSetting:
+		return e.GetTeam() != ""
+	case *skepv1.StackDefaults:
+		return e.GetTeam() != "" || e.GetWarn()
+	case *skepv1.OutwardRule:
+		return e.GetTeam() != "" || e.GetWarn()
+	case *skepv1.TrustRule:
+		return e.GetTeam() != "" || e.GetStack() != "" || e.GetWarn()
+	case *skepv1.ClosedNetworks:
+		return e.GetTeam() != "" || e.GetStack() != "" || e.GetNetwork() != "" || e.GetWarn()
+	}
+	return false
 }
 
 func same[T proto.Message](a, b []T) bool {

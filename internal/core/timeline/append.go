@@ -153,3 +153,13 @@ func coalesce(stored, fresh []*skepv1.Event) []*skepv1.Event {
 
 // Concerns reports whether a change is a write of the timeline.
 func Concerns(c model.Event) bool { return chunks().Concerns(c) }
+
+// Note stores events that follow from no change of the state, and so leaves the timeline's position in the raft log as it
+// is. IDs of records are taken from random.
+func Note(tx *store.Tx, random io.Reader, events []*skepv1.Event) error {
+	entries := make([]Entry, len(events))
+	for i, e := range events {
+		entries[i] = Entry{Event: e, Index: math.MaxUint64}
+	}
+	return Append(tx, random, entries, 0, newest(tx.Snapshot()).GetLeaderId())
+}

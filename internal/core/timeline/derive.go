@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -36,8 +35,8 @@ type Entry struct {
 	Index uint64
 }
 
-// Derive returns the events for the changes that led from the raft index from to the state s, in order. It leaves out
-// what happened before the swarm's level allowed a timeline. now is the time of events whose change has none.
+// Derive returns the events for the changes that led from the raft index from to the state s, in order.
+// now is the time of events whose change has none.
 func Derive(s *store.Snapshot, from uint64, changes []model.Event, now time.Time) []Entry {
 	d := deriver{state: s, index: from + 1}
 	for _, c := range changes {
@@ -60,7 +59,7 @@ func Derive(s *store.Snapshot, from uint64, changes []model.Event, now time.Time
 			d.record(both[*api.Resource](c))
 		}
 	}
-	if len(d.entries) == 0 || !s.Allows(feature.LevelEvents) {
+	if len(d.entries) == 0 {
 		return nil
 	}
 	return d.entries

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -137,9 +136,6 @@ func (d *deriver) beginnings(p *skepv1.Problem, now time.Time) (events []*skepv1
 
 // Leaderless returns the events for a time in which a manager had no leader.
 func Leaderless(s *store.Snapshot, nodeID string, from, to time.Time) []*skepv1.Event {
-	if !s.Allows(feature.LevelSafeguards) {
-		return nil
-	}
 	name := model.NodeName(s.Node(nodeID))
 	began := &skepv1.Event{
 		Time: timestamppb.New(from), Type: problemBegan, Level: Error, Count: 1, Node: name, Problem: problemcode.QuorumLost + "/" + name,

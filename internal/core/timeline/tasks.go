@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -26,9 +25,7 @@ func (d *deriver) task(old, t *api.Task) {
 	case api.TaskState_FAILED, api.TaskState_REJECTED:
 		about := aboutService(t.GetServiceAnnotations())
 		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
-		if d.state.Allows(feature.LevelRecovery) {
-			about.MemoryHolders = reason.OfTask(t).MemoryHolders
-		}
+		about.MemoryHolders = reason.OfTask(t).MemoryHolders
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
 		if diedInCrash(t) {
 			d.outage(old, d.undisturbedSince(old))

@@ -43,7 +43,7 @@ func newWorld(tb testing.TB) *world {
 	tb.Helper()
 	w := &world{TB: tb, state: store.Empty(), now: time.Unix(1e9, 0), random: rand.NewChaCha8([32]byte{})}
 	w.put(node("n1"), node("n2"))
-	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(w.random, feature.LevelNewest, "") })
+	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(w.random, feature.LevelNewest, "") }) // the timeline begins here
 	w.put(service("shop_web"))
 	w.want("service-created info: Service shop_web created by ci", "stack-deployed info: Stack shop deployed as revision 1 by ci")
 	return w

@@ -6,7 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -113,9 +112,6 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 		case t.GetToNodeId() != "" && i < len(there) && there[i].GetSource() != m.GetSource():
 			return model.Errorf(model.Precondition, "%s would look for volume %s on node %s, not %s: take the node out of the name's template",
 				slot, there[i].GetSource(), t.GetTo(), m.GetSource())
-		case m.GetReadonly() && !slices.Contains(Names(t), m.GetSource()) && !s.Allows(feature.LevelVolumes):
-			return model.Errorf(model.Precondition, "%s also mounts volume %s, read-only, and would find that empty on another node: "+
-				"upgrade all managers, so that it moves too", slot, m.GetSource())
 		}
 	}
 	return nil

@@ -60,16 +60,12 @@ func Reservations(s *store.Snapshot, except string) []*api.Task {
 	return list
 }
 
-// Supports reports whether a node runs a version of Skep that transfers and backs up volumes.
-func Supports(n *api.Node) bool { return feature.LevelOf(n.GetDescription()) >= feature.LevelStorage }
-
 // CheckNode returns why a node cannot take part in a transfer or a backup now.
 func CheckNode(n *api.Node) error {
-	switch {
-	case !Supports(n):
-		return model.Errorf(model.Precondition, "node %s runs Docker Engine or a version of Skep before %s, which cannot copy volumes",
-			model.NodeName(n), feature.SinceVersion(feature.LevelStorage))
-	case n.GetStatus().GetState() != api.NodeStatus_READY:
+	if err := feature.CheckNode(n); err != nil {
+		return err
+	}
+	if n.GetStatus().GetState() != api.NodeStatus_READY {
 		return model.Errorf(model.Unavailable, "node %s is not reachable", model.NodeName(n))
 	}
 	return nil
@@ -136,7 +132,7 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		if t.GetToNodeId() != "" {
 			return id == t.GetToNodeId()
 		}
-		return id != t.GetFromNodeId() && Supports(s.Node(id)) && !slices.Contains(avoid, id)
+		return id != t.GetFromNodeId() && feature.Supported(s.Node(id).GetDescription()) && !slices.Contains(avoid, id)
 	})
 	if id != "" {
 		return s.Node(id), nil
@@ -151,7 +147,7 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		return nil, model.Errorf(model.Precondition, "node %s does not accept the tasks: %s", t.GetTo(), why)
 	}
 	for n := range s.Nodes() {
-		if !Supports(n) && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
+		if !feature.Supported(n.GetDescription()) && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
 			why += "; " + CheckNode(n).Error()
 			break
 		}

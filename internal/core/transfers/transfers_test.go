@@ -33,11 +33,10 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, s: store.Empty(), now: time.Unix(1e9, 0)}
-	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelStorage, "") })
 	for _, id := range []string{"n1", "n2", "n3"} {
 		w.put(&api.Node{Id: id, Spec: new(api.NodeSpec), Status: &api.NodeStatus{State: api.NodeStatus_READY}, Description: &api.NodeDescription{
 			Hostname: id, Resources: &api.Resources{MemoryBytes: 4e9},
-			Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelStorage)}},
+			Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}},
 		}})
 	}
 	return w
@@ -181,17 +180,15 @@ func TestSlotsThatShareVolumesMoveTogether(t *testing.T) {
 	}
 	w.advance(move, 1)
 	if c := volumes.Find(w.s, "c", 1); c.GetHeld() != "" || c.GetCurrent().GetNodeId() != move.GetToNodeId() ||
-		len(c.GetCurrent().GetVolumes()) != 2 || c.GetCurrent().GetVolumes()[0].GetId() != "new" {
+		len(c.GetCurrent().GetVolumes()) != 3 || c.GetCurrent().GetVolumes()[0].GetId() != "new" {
 		t.Errorf("after the switch, the record is %v", c)
 	}
 }
 
 func TestRefusals(t *testing.T) {
 	for want, setUp := range map[string]func(*world){
-		"bind mounts cannot move":            func(w *world) { w.service("db", 1, "data /srv") },
-		"mounts volume conf, read-only":      func(w *world) { w.service("db", 1, "data conf:ro") },
-		"take the node out of the name":      func(w *world) { w.service("db", 1, "data-{{.Node.Hostname}}") },
-		"task web.1 also mounts volume data": func(w *world) { w.service("db", 1, "data"); w.service("web", 1, "data:ro", unlabeled) },
+		"bind mounts cannot move":       func(w *world) { w.service("db", 1, "data /srv") },
+		"take the node out of the name": func(w *world) { w.service("db", 1, "data-{{.Node.Hostname}}") },
 		"insufficient resources on 2 nodes": func(w *world) { // each would fit by itself
 			w.service("db", 1, "data", reserving(3e9))
 			w.service("web", 1, "data", reserving(3e9))
@@ -202,7 +199,7 @@ func TestRefusals(t *testing.T) {
 				w.editNode(id, func(n *api.Node) { n.Description.Engine.Labels = nil })
 			}
 		},
-		"version of Skep before 0.11.0": func(w *world) {
+		"node n1 runs Docker Engine": func(w *world) {
 			w.service("db", 1, "data")
 			w.editNode("n1", func(n *api.Node) { n.Description.Engine.Labels = nil })
 		},

@@ -22,7 +22,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -203,9 +202,6 @@ func TestRuleFor(t *testing.T) {
 func begin(t *testing.T) *store.Tx {
 	t.Helper()
 	tx := store.Begin(store.Empty(), 1, time.Unix(1e9, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	return tx
 }
 
@@ -299,7 +295,7 @@ func TestKeep(t *testing.T) {
 		tx := store.Begin(view, uint64(5+i), time.Unix(1e9, 0).Add(5*time.Hour))
 		updated := model.Clone(view.Service("s"))
 		updated.PreviousSpec, updated.Spec.Task = model.Clone(updated.GetSpec()), task(next, 0).GetSpec()
-		if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), tx.Update(updated), history.Record(tx, history.Author{Who: ""})); err != nil {
+		if err := errors.Join(tx.Update(updated), history.Record(tx, history.Author{Who: ""})); err != nil {
 			t.Fatal(err)
 		}
 		view = tx.Commit(uint64(5 + i))

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -47,10 +46,6 @@ func Stacks(s *store.Snapshot) []string { return s.Tenancy().Stacks }
 func Put(tx *store.Tx, random io.Reader, u *skepv1.User) error {
 	if proto.Equal(Find(tx.Snapshot(), u.GetName()), u) {
 		return nil
-	}
-	if u.GetRole() == Auditor.String() && !tx.Snapshot().Allows(feature.LevelTeams) {
-		return model.Errorf(model.Precondition, "user %s: the role auditor needs Skep %s on all managers: upgrade them first",
-			u.GetName(), feature.SinceVersion(feature.LevelTeams))
 	}
 	return records().Put(tx, random, strings.ToLower(u.GetName()), u)
 }

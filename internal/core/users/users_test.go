@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -54,9 +53,6 @@ func TestScope(t *testing.T) {
 // TestAccess: what a user may do follows from the user's record alone, whatever the caller claims.
 func TestAccess(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
-	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
-		t.Fatal(err)
-	}
 	put := func(u *skepv1.User) {
 		t.Helper()
 		if err := Put(tx, rand.Reader, u); err != nil {

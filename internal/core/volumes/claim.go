@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -28,7 +27,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	switch {
 	case service == nil || node == nil || !wanted(t):
 		return "the task is no longer wanted", nil
-	case !s.Allows(feature.LevelSafety) || global(service.GetSpec()):
+	case global(service.GetSpec()):
 		return "", nil
 	}
 	rs := open(s)
@@ -85,9 +84,8 @@ func (c *claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]str
 // recordable reports whether a slot is, or may become, a consumer of a volume.
 func (rs *recordSet) recordable(service *api.Service, slot Slot, m mount) bool {
 	r := rs.get(m.name)
-	supported := !m.readOnly || rs.s.Allows(feature.LevelVolumes)
 	hasRoom := len(r.GetUsers()) < maxConsumers || Protects(rs.s, service.GetSpec())
-	return consumerOf(r, slot) != nil || supported && hasRoom
+	return consumerOf(r, slot) != nil || hasRoom
 }
 
 // copyFor returns the copy of a task's volume on a node, and adds it if the record has none.

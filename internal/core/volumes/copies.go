@@ -108,44 +108,6 @@ func ConsumerNames(c *skepv1.ListedCopy) []string {
 	return append(names, former...)
 }
 
-// CopiesIn returns the copies of a response. Leaders before feature.LevelHomes send only slots. The first copy of a
-// volume that one of those uses then counts as the home.
-func CopiesIn(resp *skepv1.SlotVolumesResponse) []*skepv1.ListedCopy {
-	list := resp.GetCopies()
-	if len(list) > 0 {
-		return list
-	}
-	ensure := func(c *skepv1.VolumeCopy, name string) *skepv1.ListedCopy {
-		listed := first(list, func(o *skepv1.ListedCopy) bool { return o.GetVolume() == name && o.GetNodeId() == c.GetNodeId() })
-		if listed == nil {
-			listed = &skepv1.ListedCopy{Volume: name, NodeId: c.GetNodeId(), Hostname: c.GetHostname(), Lost: c.GetLost(), LeftAt: c.GetLeftAt()}
-			list = append(list, listed)
-		}
-		return listed
-	}
-	hasHome := map[string]bool{}
-	for _, slot := range resp.GetSlots() {
-		for _, c := range slices.Concat([]*skepv1.VolumeCopy{slot.GetCurrent()}, slot.GetUnmounted(), slot.GetOthers()) {
-			for _, v := range c.GetVolumes() {
-				listed := ensure(c, v.GetName())
-				if slices.Contains(slot.GetOthers(), c) {
-					continue
-				}
-				listed.Consumers = append(listed.Consumers, &skepv1.CopyConsumer{
-					Service: slot.GetService(), Slot: slot.GetSlot(), Protected: slot.GetProtected(), WaitsAfterNodeRemoval: slot.GetGuarded(),
-					Former: slot.GetRemoved() || c != slot.GetCurrent(),
-				})
-				if !hasHome[v.GetName()] {
-					listed.Role, hasHome[v.GetName()] = skepv1.ListedCopy_HOME, true
-				} else if listed.GetRole() == skepv1.ListedCopy_UNUSED {
-					listed.Role = skepv1.ListedCopy_SEPARATE
-				}
-			}
-		}
-	}
-	return list
-}
-
 // CopyWithID returns the copy of a volume that has an ID, or nil, and the consumers that are bound to it.
 func CopyWithID(s *store.Snapshot, name, id string) (*skepv1.RecordedCopy, []*skepv1.VolumeUser) {
 	r := open(s).get(name)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/recoveries"
@@ -113,7 +112,7 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots() {
 		slots, uses = append(slots, slot), append(uses, rs.uses(slot)...)
 	}
-	if from := t.GetBackup(); from.GetPrimary() && !Surplus(rs.s, from.GetSlot()) && rs.s.Allows(feature.LevelPrimarySlots) {
+	if from := t.GetBackup(); from.GetPrimary() && !Surplus(rs.s, from.GetSlot()) {
 		rs.setPrimary(from.GetSlot())
 	}
 	takesOldCopy := t.GetKind() != skepv1.VolumeTransfer_RESTORE && t.GetFromNodeId() != ""

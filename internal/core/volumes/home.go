@@ -1,11 +1,6 @@
 package volumes
 
-import (
-	"cmp"
-	"slices"
-
-	"github.com/skep-dev/skep/internal/core/store"
-)
+import "slices"
 
 // This file keeps the home of a record: the copy that has the volume's data.
 
@@ -60,39 +55,4 @@ func rebind(r *record, from, to *nodeCopy, match func(*consumer) bool) []*consum
 		bind(u, to)
 	}
 	return moved
-}
-
-// SettleHomes returns the changes that give each record a stored home, once the swarm's level allows that.
-func SettleHomes(s *store.Snapshot) Update {
-	rs := open(s)
-	rs.all()
-	return Update{rs}
-}
-
-// deriveHome completes a record that was written below feature.LevelHomes. The home is the copy to which those versions
-// sent a new task. They did not send the extra replicas of a reader there, so those keep the copies that they have.
-func (rs *recordSet) deriveHome(r *record) {
-	writers := slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *consumer) bool {
-		return !writes(u) || !mayBeHome(r, copyOn(r, u.GetNodeId()))
-	})
-	var newestFormer *consumer
-	for _, u := range writers {
-		isNewer := newestFormer == nil || u.GetAfter().AsTime().After(newestFormer.GetAfter().AsTime())
-		if isNewer && rs.isFormer(u) && rs.isMainWriter(u) {
-			newestFormer = u
-		}
-	}
-	owner := cmp.Or(
-		first(writers, func(u *consumer) bool { return u.GetProtected() && rs.isActiveWriter(u) }),
-		first(writers, rs.isActiveWriter),
-		newestFormer,
-		first(writers, rs.isJob),
-		first(writers, writes))
-	setHome(r, copyOn(r, owner.GetNodeId()))
-	for _, u := range r.GetUsers() {
-		isElsewhere := owner != nil && u.GetNodeId() != "" && u.GetNodeId() != owner.GetNodeId()
-		if isElsewhere && u.GetReadOnly() && rs.isLaterReplica(Service(rs.s, u).GetSpec(), u) {
-			u.Assigned = true
-		}
-	}
 }

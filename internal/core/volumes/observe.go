@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // Observe updates the consumers of a service from its spec, and from where its tasks run. It also adds consumers for
-// tasks that started without a claim: on an older node, or before the swarm kept records.
+// tasks that started without a claim: on a Docker Engine, or before the swarm kept records.
 func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 	rs := open(s)
 	if service == nil {
@@ -42,9 +41,7 @@ func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 			continue
 		}
 		for _, m := range mountsOf(t) {
-			// The records of slots omit the volumes that are not on a node's disk.
-			omitted := !s.Allows(feature.LevelVolumes) && len(uses) > 0 && consumerOf(rs.get(m.name), slotOfTask(t)) == nil
-			if !omitted && rs.recordable(service, slotOfTask(t), m) {
+			if rs.recordable(service, slotOfTask(t), m) {
 				rs.observe(service, m, slices.DeleteFunc(slices.Clone(tasks), func(t *api.Task) bool { return !mounts(t, m) }), now)
 			}
 		}

@@ -1,10 +1,6 @@
 package volumes
 
-import (
-	"slices"
-
-	"github.com/skep-dev/skep/internal/core/feature"
-)
+import "slices"
 
 // This file finds the protected services that have started on a new volume in place of the one with their data, as after
 // a rename in a compose file. It has no effect on placement.
@@ -13,7 +9,7 @@ import (
 func (c *claim) notePredecessors(m mount) {
 	r := c.get(m.name)
 	isFirstWriter := !m.readOnly && !isPin(m.name) && !slices.ContainsFunc(r.GetUsers(), writes)
-	if !isFirstWriter || !Protects(c.s, c.service.GetSpec()) || !c.s.Allows(feature.LevelSafeguards) {
+	if !isFirstWriter || !Protects(c.s, c.service.GetSpec()) {
 		return
 	}
 	r.Predecessors = nil

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -130,7 +129,7 @@ func (rs *recordSet) notePrimary(service *api.Service) {
 	spec, name := service.GetSpec(), model.NameOf(service)
 	stored, single := Primary(rs.s, name), spec.GetReplicated().GetReplicas() == 1
 	mayChange := spec.GetReplicated() != nil && (stored == 0 || single)
-	if !mayChange || !rs.s.Allows(feature.LevelPrimarySlots) {
+	if !mayChange {
 		return
 	}
 	lowest, highest := SlotRange(rs.s, service)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -56,7 +55,7 @@ func Concerns(e model.Event) bool {
 		return Tracked(service.GetSpec())
 	}
 	r, _ := e.New.(*api.Resource)
-	isRecord := records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e)
+	isRecord := records().Concerns(e) || primaries().Concerns(e)
 	return isRecord || r.GetKind() == model.VolumeSettingsKind || hostdirs.Concerns(e) || restorehold.Concerns(e) || recoveries.Concerns(e)
 }
 
@@ -78,8 +77,6 @@ type recordSet struct {
 	s *store.Snapshot
 	// loaded are the records by name, and stored what they were.
 	loaded, stored map[string]*record
-	// old are the converted records of slots, once they have been read.
-	old map[string]*record
 	// primary has the stored primary slots that have been read, by service. newPrimary is one to store, or nil.
 	primary    map[string]uint64
 	newPrimary *skepv1.Slot
@@ -94,11 +91,7 @@ func (rs *recordSet) get(name string) *record {
 	if r := rs.loaded[name]; r != nil {
 		return r
 	}
-	r := records().Get(rs.s, keyOf(name))
-	if r == nil {
-		r = cmp.Or(rs.converted()[name], &record{Name: name})
-	}
-	return rs.load(r)
+	return rs.load(cmp.Or(records().Get(rs.s, keyOf(name)), &record{Name: name}))
 }
 
 func (rs *recordSet) load(stored *record) *record {
@@ -106,9 +99,6 @@ func (rs *recordSet) load(stored *record) *record {
 	rs.loaded[r.GetName()], rs.stored[r.GetName()] = r, stored
 	for _, u := range r.GetUsers() {
 		rs.refresh(r, u)
-	}
-	if r.HomeNodeId == nil {
-		rs.deriveHome(r)
 	}
 	return r
 }
@@ -140,9 +130,6 @@ func (rs *recordSet) all() []*record {
 			rs.load(stored)
 		}
 	}
-	for name := range rs.converted() {
-		rs.get(name)
-	}
 	return rs.sorted()
 }
 
@@ -163,11 +150,8 @@ func (u use) current() *nodeCopy { return copyOn(u.record, u.GetNodeId()) }
 // uses returns the stored uses of a slot, by the name of the volume.
 func (rs *recordSet) uses(slot Slot) (list []use) {
 	names := indexes().Get(rs.s, slotKey(slot)).GetVolumes()
-	if old := slotRecords().Get(rs.s, slotKey(slot)); old != nil {
-		names = append(names, slices.Collect(maps.Keys(convert(rs.s, old)))...)
-	}
 	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
+	for _, name := range names {
 		if u := consumerOf(rs.get(name), slot); u != nil {
 			list = append(list, use{u, rs.get(name)})
 		}
@@ -179,9 +163,6 @@ func (rs *recordSet) uses(slot Slot) (list []use) {
 func (rs *recordSet) slots(service string) (list []*skepv1.Slot) {
 	for _, index := range indexes().List(rs.s, service) {
 		list = append(list, index.GetSlot())
-	}
-	for _, old := range slotRecords().List(rs.s, service) {
-		list = append(list, SlotOf(old))
 	}
 	return sortSlots(list)
 }
@@ -211,19 +192,9 @@ func (rs *recordSet) changed() []*record {
 	return slices.DeleteFunc(rs.sorted(), func(r *record) bool {
 		rs.settleHome(r)
 		trim(r)
-		return proto.Equal(rs.storable(r), rs.stored[r.GetName()])
+		stored := rs.stored[r.GetName()]
+		return proto.Equal(r, stored) || isEmpty(r) && isEmpty(stored)
 	})
-}
-
-// storable returns a record as it is stored. It has no home below feature.LevelHomes, where an older leader would not keep
-// that up to date, or while it is empty.
-func (rs *recordSet) storable(r *record) *record {
-	if rs.s.Allows(feature.LevelHomes) && !isEmpty(r) {
-		return r
-	}
-	plain := proto.CloneOf(r)
-	plain.HomeNodeId = nil
-	return plain
 }
 
 func isEmpty(r *record) bool { return len(r.GetCopies())+len(r.GetUsers()) == 0 }
@@ -239,18 +210,12 @@ type Update struct{ records *recordSet }
 
 // Empty reports whether there is nothing to store.
 func (u Update) Empty() bool {
-	if !u.records.s.Allows(feature.LevelVolumes) {
-		return len(u.records.changedSlots()) == 0
-	}
 	return len(u.records.changed()) == 0 && u.records.newPrimary == nil
 }
 
 // Save stores the update in the transaction from whose snapshot it was made. It stops once that has about limit changes,
 // and reports whether more remain.
 func (u Update) Save(tx *store.Tx, random io.Reader, limit int) (more bool, _ error) {
-	if !u.records.s.Allows(feature.LevelVolumes) {
-		return u.records.saveSlots(tx, random, limit)
-	}
 	for _, r := range u.records.changed() {
 		if len(tx.Events()) >= limit {
 			return true, nil
@@ -279,8 +244,8 @@ func (rs *recordSet) put(tx *store.Tx, random io.Reader, r *record) error {
 		}
 	}
 	switch {
-	case !isEmpty(r) || rs.converted()[r.GetName()] != nil: // an empty record overrides those of slots
-		errs = append(errs, records().Put(tx, random, key, rs.storable(r)))
+	case !isEmpty(r):
+		errs = append(errs, records().Put(tx, random, key, r))
 	case resource != nil:
 		errs = append(errs, tx.Remove(model.Resources, resource.GetId()))
 	}

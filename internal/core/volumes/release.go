@@ -102,7 +102,7 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 
 // waitsAfterNodeRemoval reports whether only a user may give up the data that a consumer has written.
 func (rs *recordSet) waitsAfterNodeRemoval(u *consumer) bool {
-	waits := u.GetGuarded() || u.GetProtected() && Settings(rs.s).GetWaitAfterNodeRemoval()
+	waits := u.GetGuarded() || u.GetProtected()
 	return waits && writes(u) && !u.GetUnmounted()
 }
 

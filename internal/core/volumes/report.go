@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -21,8 +20,7 @@ const maxReported = 10_000
 // Report returns the changes that follow from a node's report of its local volumes. It never binds a consumer to other
 // data. If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
-	complete := req.GetComplete() && s.Allows(feature.LevelVolumes)
-	p := &report{recordSet: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
+	p := &report{recordSet: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: req.GetComplete()}
 	for _, v := range req.GetVolumes() {
 		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {
 			p.have[v.GetName()] = v
@@ -131,7 +129,7 @@ func (p *report) rename(r *record, c *nodeCopy) {
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == u.GetNodeId() && !f.GetLost() })
 	}
 	c.NodeId = id
-	if wasRemoved && !referenced(r, c) && p.s.Allows(feature.LevelSafeguards) {
+	if wasRemoved && !referenced(r, c) {
 		c.Rejoined = true
 	}
 	if isHome {

@@ -7,13 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 func node(id, hostname, addr string, state api.NodeStatus_State) *api.Node {
@@ -28,7 +26,7 @@ func data(id string) []*skepv1.LocalVolume {
 func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolume) *store.Snapshot {
 	t.Helper()
 	tx := store.Begin(store.Empty(), 1, time.Unix(1e9, 0))
-	err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelSafety, ""), volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{
+	err := errors.Join(oldslots.Put(tx, &skepv1.SlotVolumes{
 		Service: "db", Slot: 1, Stay: stay, Current: &skepv1.VolumeCopy{NodeId: "old", Hostname: "w1", Volumes: recorded},
 	}))
 	if old != nil {
@@ -40,26 +38,15 @@ func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolum
 	return tx.Commit(1)
 }
 
-// report returns the slot db.1 after a node's report. The result must be the same at both levels.
+// report returns the slot db.1 after a node's report.
 func report(t *testing.T, s *store.Snapshot, n *api.Node, have []*skepv1.LocalVolume) (slot *skepv1.SlotVolumes, repeat bool) {
 	t.Helper()
-	for _, level := range []feature.Level{feature.LevelSafety, feature.LevelVolumes} {
-		tx := store.Begin(s, 2, time.Unix(1e9, 0))
-		err := tx.RaiseLevel(rand.Reader, level, "")
-		if volumes.Convertible(tx.Snapshot()) {
-			err = errors.Join(err, volumes.Convert(tx, rand.Reader, math.MaxInt))
-		}
-		update, again := volumes.Report(tx.Snapshot(), n, &skepv1.ReportVolumesRequest{Volumes: have, Complete: true})
-		if _, unsaved := update.Save(tx, rand.Reader, math.MaxInt); errors.Join(err, unsaved) != nil {
-			t.Fatal(err, unsaved)
-		}
-		got := volumes.Find(tx.Snapshot(), "db", 1)
-		if level == feature.LevelVolumes && (!proto.Equal(got, slot) || again != repeat) {
-			t.Errorf("at level %d the slot is %v (repeat %v), and below it %v (repeat %v)", level, got, again, slot, repeat)
-		}
-		slot, repeat = got, again
+	tx := store.Begin(s, 2, time.Unix(1e9, 0))
+	update, repeat := volumes.Report(s, n, &skepv1.ReportVolumesRequest{Volumes: have, Complete: true})
+	if _, err := update.Save(tx, rand.Reader, math.MaxInt); err != nil {
+		t.Fatal(err)
 	}
-	return slot, repeat
+	return volumes.Find(tx.Snapshot(), "db", 1), repeat
 }
 
 func TestRecordFollowsItsHost(t *testing.T) {
@@ -138,8 +125,7 @@ func TestExternalVolume(t *testing.T) {
 				tx.Create(&api.Task{
 					Id: "t", ServiceId: "s", ServiceAnnotations: name, Slot: 1, NodeId: "old", Spec: mounting(mounted),
 					DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
-				}),
-				tx.RaiseLevel(rand.Reader, feature.LevelVolumes, ""), volumes.Convert(tx, rand.Reader, math.MaxInt))
+				}))
 			update, _ := volumes.Report(tx.Snapshot(), n, &skepv1.ReportVolumesRequest{Complete: true})
 			if _, unsaved := update.Save(tx, rand.Reader, math.MaxInt); errors.Join(err, unsaved) != nil {
 				t.Fatal(err, unsaved)

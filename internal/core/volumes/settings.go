@@ -32,11 +32,6 @@ func SetProtection(tx *store.Tx, random io.Reader, on bool) error {
 	return editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.Protect, s.Chosen = on, true })
 }
 
-// SetWaitAfterNodeRemoval decides whether protected tasks keep waiting for their data after its node was removed.
-func SetWaitAfterNodeRemoval(tx *store.Tx, random io.Reader, on bool) error {
-	return editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.WaitAfterNodeRemoval = on })
-}
-
 // ProtectableServices returns the sorted names of the Protectable services.
 func ProtectableServices(s *store.Snapshot) (names []string) {
 	for service := range s.Services() {
@@ -69,7 +64,7 @@ func MarkRestored(tx *store.Tx, random io.Reader) error {
 	}
 	var nodes, managers []string
 	for n := range tx.Snapshot().Nodes() {
-		if feature.LevelOf(n.GetDescription()) >= feature.LevelVolumes { // the others do not report again
+		if model.IsSkep(n.GetDescription()) { // Docker Engines do not report
 			nodes = append(nodes, n.GetId())
 			if feature.Manages(n) {
 				managers = append(managers, model.NodeName(n))

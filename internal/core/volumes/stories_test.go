@@ -38,7 +38,6 @@ import (
 //	move SLOT NODE                    stops the tasks on the slot's node, and completes a move of its volumes
 //	restore-state                     marks the records as those of a restored state
 //	report NODE…                      the nodes report their volumes
-//	wait-after-node-removal           turns that setting on, as in a new swarm
 //	rm VOLUME                         forgets a volume that has been deleted on all nodes
 //	ls                                the copies, and the findings
 //	plan NAME MOUNT… [key=value…]     the refusal, the warnings and the note for a service
@@ -47,7 +46,7 @@ import (
 func TestStories(t *testing.T) {
 	golden.Stories(t, func(t *testing.T) golden.Executor {
 		t.Helper()
-		w := newWorld(t, feature.LevelNewest)
+		w := newWorld(t)
 		return func(_ int, words []string) []string { return w.run(words[0], words[1:]) }
 	})
 }
@@ -61,14 +60,17 @@ type world struct {
 	serial int
 }
 
-func newWorld(t *testing.T, level feature.Level) *world {
+func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, s: store.Empty(), disks: map[string][]string{}}
 	w.must(w.write(func(tx *store.Tx) error {
-		errs := []error{tx.RaiseLevel(rand.Reader, level, ""), volumes.SetProtection(tx, rand.Reader, true)}
+		errs := []error{volumes.SetProtection(tx, rand.Reader, true)}
 		for _, name := range []string{"n1", "n2", "n3"} {
 			n := node(name, name, name, api.NodeStatus_READY)
-			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(level)}}
+			n.Description.Engine = &api.EngineDescription{
+				Labels:  map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)},
+				Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
+			}
 			errs = append(errs, tx.Create(n))
 		}
 		return errors.Join(errs...)
@@ -156,8 +158,6 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 		return nil, w.move(tx, w.slot(args[0]), args[1])
 	case "restore-state":
 		return nil, volumes.MarkRestored(tx, rand.Reader)
-	case "wait-after-node-removal":
-		return nil, volumes.SetWaitAfterNodeRemoval(tx, rand.Reader, true)
 	case "rm":
 		return nil, cmp.Or(volumes.CheckRemoval(s, args[0]), volumes.Forget(tx, rand.Reader, args[0]))
 	case "ls":

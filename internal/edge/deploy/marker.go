@@ -18,7 +18,7 @@ func markDefaults(ready *readyService) {
 	asksStopFirst := stopsFirst(ready.spec.UpdateConfig) || stopsFirst(ready.spec.RollbackConfig)
 	labels := map[string]string{}
 	maps.Copy(labels, ready.spec.Labels)
-	labels[workload.DefaultsLabel] = releasedefaults.Label(releasedefaults.Newest, asksStopFirst)
+	labels[workload.DefaultsLabel] = releasedefaults.Label(asksStopFirst)
 	ready.spec.Labels = labels
 }
 

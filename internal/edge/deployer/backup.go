@@ -13,9 +13,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -43,7 +41,7 @@ func (e backupError) refusal(run *skepv1.Deployment) string {
 // backUp makes and records the backups of a deployment that has not begun. It returns a backupError if they fail.
 func (d Deployer) backUp(ctx context.Context, s *store.Snapshot, run *skepv1.Deployment, p *progress) error {
 	hasBegun := deployments.Remaining(run) < len(run.GetServices()) || deployments.DataChangeOf(s, run) != nil
-	if hasBegun || !s.Allows(feature.LevelRecovery) {
+	if hasBegun {
 		return nil
 	}
 	change, slots, err := backups.BeforeDeploy(s, run.GetStack(), deployedBy(run))
@@ -68,7 +66,7 @@ func (d Deployer) backUp(ctx context.Context, s *store.Snapshot, run *skepv1.Dep
 		r := made[series]
 		b.Snapshot, b.Time, b.Dump, b.HasDirectories = r.GetSnapshot(), r.GetStartedAt(), r.GetDump(), len(r.GetDirectories()) > 0
 		p.report(skepv1.DeploymentMessage_KIND_CHANGE, fmt.Sprintf("made backup %.8s of %s", b.GetSnapshot(), b.GetService()))
-		for _, text := range backupWarnings(d.State.View(), slots[i], b.GetService()) {
+		for _, text := range backupWarnings(d.State.View(), b.GetService()) {
 			p.report(skepv1.DeploymentMessage_KIND_WARNING, "warning: "+text)
 		}
 	}
@@ -143,13 +141,9 @@ func readySlot(s *store.Snapshot, series backups.Series, service string) (backup
 }
 
 // backupWarnings says what the backup of a slot does not protect.
-func backupWarnings(s *store.Snapshot, slot backups.Slot, service string) (list []string) {
+func backupWarnings(s *store.Snapshot, service string) (list []string) {
 	for _, place := range backups.Take(s).Uncovered(service) {
 		list = append(list, backups.Describe(place))
-	}
-	if n := s.Node(slot.NodeID()); n != nil && feature.LevelOf(n.GetDescription()) < feature.LevelRecovery {
-		list = append(list, fmt.Sprintf("node %s may delete the backup of %s after a day: upgrade it to Skep %s",
-			model.NodeName(n), service, feature.SinceVersion(feature.LevelRecovery)))
 	}
 	return list
 }

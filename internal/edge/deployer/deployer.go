@@ -115,7 +115,7 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 	err = d.backUp(ctx, s, record, p)
 	if failed, ok := errors.AsType[backupError](err); ok {
 		return p.commit(ctx, func(tx *store.Tx, record *skepv1.Deployment) error {
-			deployments.Stop(tx, record, deployments.Refused)
+			deployments.Stop(record, deployments.Refused)
 			deployments.Fail(tx, record, failed.refusal(record))
 			return deployments.Put(tx, rand.Reader, record)
 		})
@@ -124,7 +124,7 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 	}
 	options := p.options(ctx)
 	options.Reruns = deployments.Reruns(s, record.GetStack())
-	options.TakesRoutes = gitsource.TakesRoutes(s, record.GetStack(), record.GetPerson().GetWho(), record.GetOptions().GetPrune())
+	options.TakesRoutes = gitsource.TakesRoutes(record.GetStack(), record.GetPerson().GetWho(), record.GetOptions().GetPrune())
 	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skep, record, options)
 	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {
 		p.flush(ctx)
@@ -137,9 +137,9 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 		case deployments.Remaining(record) < p.remaining && !last:
 			return errors.New("a write took effect that this attempt did not know of, such as one of the previous leader")
 		case deploy.StateOf(failure) == deployments.TimedOut:
-			deployments.Stop(tx, record, deployments.TimedOut)
+			deployments.Stop(record, deployments.TimedOut)
 		case deploy.Transient(failure), d.hasLostAccess(record):
-			deployments.Stop(tx, record, deployments.Interrupted)
+			deployments.Stop(record, deployments.Interrupted)
 		}
 		deployments.Fail(tx, record, failure.Error())
 		return deployments.Put(tx, rand.Reader, record)

@@ -15,7 +15,6 @@ import (
 	"github.com/moby/moby/api/types"
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/reach"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -44,8 +43,8 @@ func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at
 	version := httpapi.RequestVersion(r)
 	id := r.PathValue("id")
 	out.URL.Scheme, out.URL.Host, out.Host, out.RequestURI = "http", "node", "node", ""
-	out.URL.Path = engineversion.ForAnyNode(fmt.Sprintf("/v%d.%d", version.Major, version.Minor) +
-		strings.NewReplacer("{name...}", at.containerID, "{id}", id).Replace(pattern))
+	out.URL.Path = fmt.Sprintf("/v%d.%d", version.Major, version.Minor) +
+		strings.NewReplacer("{name...}", at.containerID, "{id}", id).Replace(pattern)
 	out.URL.RawPath = ""
 	if r.ContentLength == 0 {
 		out.Body = http.NoBody

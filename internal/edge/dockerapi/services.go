@@ -12,9 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -176,9 +174,6 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 		return err
 	}
 	a.auditService(r, nil, spec)
-	if err := a.admitForOlder(ctx, nil, spec); err != nil {
-		return err
-	}
 	if _, err := setRegistryAuth(spec, r); err != nil {
 		return err
 	}
@@ -198,25 +193,6 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 		warnings = append(warnings, autoscale.Warnings(spec, resp.GetService().GetSpec())...)
 	}
 	return httpapi.WriteJSON(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: resp.GetService().GetId(), Warnings: warnings})
-}
-
-// admitForOlder makes the checks locally that an older manager would not make when it leads: those of labels that it
-// does not know and, before 0.5.0, those of an operator's privileges.
-func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) error {
-	cursor, err := a.manager.Follow()
-	if err != nil || cursor.Snapshot().Allows(feature.LevelNewest) {
-		return err
-	}
-	s := cursor.Snapshot()
-	if _, _, behind := feature.CommonLevel(s.Nodes()); len(behind) > 0 { // otherwise the leader is about to raise the level
-		if err := admission.CheckLabelLevels(s, old, spec); err != nil {
-			return err
-		}
-	}
-	if s.Allows(feature.LevelPolicies) {
-		return nil
-	}
-	return admission.CheckPrivileges(ctx, s, old, spec)
 }
 
 // awaitEndpoint returns once a new service has its ports and addresses, or after
@@ -289,9 +265,6 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 		wanted = old.GetPreviousSpec()
 	}
 	a.auditService(r, old.GetSpec(), wanted)
-	if err := a.admitForOlder(ctx, old.GetSpec(), wanted); err != nil {
-		return err
-	}
 	if rollback == api.UpdateServiceRequest_PREVIOUS {
 		if err := a.images.CheckPrevious(ctx, old); err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -75,7 +74,7 @@ func copyImages(s *store.Snapshot) bool {
 			return false
 		}
 	}
-	return s.Allows(feature.LevelClients)
+	return true
 }
 
 // notCopied warns of an image that this node has and others may lack.
@@ -87,6 +86,6 @@ func (a *Resolver) notCopied(ctx context.Context, name string) []string {
 		return nil
 	}
 	return []string{"image " + name +
-		" was built or loaded on this node, and the swarm does not copy it to others while it has nodes with Docker Engine\n" +
-		"or an older version of Skep: push it to a registry, or load it on each node"}
+		" was built or loaded on this node, and the swarm does not copy it to others while it has nodes with Docker Engine:\n" +
+		"push it to a registry, or load it on each node"}
 }

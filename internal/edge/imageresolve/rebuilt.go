@@ -6,14 +6,11 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/registry"
-	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/edge/cluster"
-	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -89,9 +86,6 @@ func (a *Resolver) newerElsewhere(ctx context.Context, spec *api.ServiceSpec) []
 		return nil // the service keeps an earlier image, as after a rollback
 	}
 	resp, err := images.Find(ctx, &skepv1.FindImageRequest{Name: name, Newest: true})
-	if model.KindOf(wire.FromStatus(err)) == model.Precondition { // an older leader does not choose
-		return []string{status.Convert(err).Message()}
-	}
 	newest := resp.GetImage()
 	cursor, unknown := a.manager.Follow()
 	if err != nil || unknown != nil || newest.GetDigest() == digest || newest.GetContent() == resolved.content {

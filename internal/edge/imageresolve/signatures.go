@@ -12,8 +12,6 @@ import (
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -127,13 +125,10 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 		return image, err
 	}
 	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: imagecopies.Digest(image), Image: image, Service: service})
-	if status.Code(err) == codes.Unimplemented { // a leader that has no rules
-		return image, nil
-	}
 	if err != nil {
 		return image, err
 	}
-	rules := required(known, image)
+	rules := known.GetRequired()
 	if len(rules) == 0 || a.local == nil {
 		return image, nil
 	}
@@ -159,14 +154,6 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 		Found: &skepv1.ImageSignatures{Digest: imagecopies.Digest(image), Signatures: found},
 	})
 	return image, err
-}
-
-// required returns the rules that require a signature for an image. An older leader sends only the swarm-wide rules.
-func required(known *skepv1.AskTrustResponse, image string) []*skepv1.TrustRule {
-	if rules := known.GetRequired(); len(rules) > 0 {
-		return rules
-	}
-	return trust.Matching(known.GetRules(), image)
 }
 
 // unsatisfied returns the first rule whose keys made none of an image's signatures, or nil.
@@ -199,7 +186,7 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 		return nil, err
 	}
 	verdict := &skepv1.ImageVerdict{Image: image, Digest: imagecopies.Digest(image)}
-	rules := slices.DeleteFunc(required(known, image), (*skepv1.TrustRule).GetWarn)
+	rules := slices.DeleteFunc(known.GetRequired(), (*skepv1.TrustRule).GetWarn)
 	if len(rules) == 0 {
 		return verdict, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"io"
 	"log/slog"
+	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -99,6 +100,11 @@ func NewAPI(cfg APIConfig) *API {
 		a.Add(ui.New(pages).Routes()...)
 	}
 	return a
+}
+
+// ServeHTTP answers one request.
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	a.Router.ServeHTTP(w, skepapi.WithoutVersion(r))
 }
 
 func (a *API) needs(ctx context.Context, pattern string) string {

@@ -21,7 +21,6 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/local"
@@ -81,7 +80,6 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 		"ContainerSpec":{"Image":"busybox","Env":["PASSWORD=MARK"],"Command":["MARK"],"Args":["MARK"],"Healthcheck":{"Test":["CMD","MARK"]},
 			"Mounts":[{"Type":"volume","Source":"v","Target":"/v","VolumeOptions":{"DriverConfig":{"Options":{"o":"password=MARK"}}}}]}}}`
 	post("/swarm/init", `{"ListenAddr":"0.0.0.0:2377"}`, http.StatusOK)
-	update(func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") })
 	post("/secrets/create", `{"Name":"thing","Data":"DATA"}`, http.StatusCreated)
 	post("/skep/v1/secrets/thing/rotate", `{"Data":"DATADATA"}`, http.StatusOK)
 	post("/configs/create", `{"Name":"thing","Data":"DATA"}`, http.StatusCreated)

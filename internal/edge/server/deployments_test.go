@@ -25,7 +25,6 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -103,7 +102,6 @@ func newTeams(t *testing.T) *teams {
 		client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion)))
 	s.skep = skepclient.NewWithTransport("test", transport)
 	must[client.SwarmInitResult](t)(s.docker.SwarmInit(t.Context(), client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377"}))
-	s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	s.setUser("anna", "operator", "shop", "anna")
 	s.setUser("bert", "operator", "blog", "bert")
 	return s

@@ -9,8 +9,6 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
@@ -20,9 +18,6 @@ func TestEgressLabelAlias(t *testing.T) {
 	d, ctx := newDaemon(t, false), t.Context()
 	c := newClient(t, d)
 	must[client.SwarmInitResult](t)(c.SwarmInit(ctx, client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377"}))
-	if _, err := d.state.Update(ctx, func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") }); err != nil {
-		t.Fatal(err)
-	}
 	// want checks the value that is enforced, and the labels that clients see.
 	want := func(enforced string, shown map[string]string) swarm.Service {
 		t.Helper()
@@ -60,7 +55,7 @@ func TestEgressLabelAlias(t *testing.T) {
 	unconverted := must[*api.ServiceSpec](t)(convert.StoreServiceSpec(simpleService("other", 0), nil))
 	unconverted.Annotations.Labels = map[string]string{"skep.egress": "none"}
 	_, err := api.NewControlClient(d.conn).CreateService(ctx, &api.CreateServiceRequest{Spec: unconverted})
-	if err == nil || !strings.Contains(err.Error(), "or write skep.outward") {
+	if err == nil || !strings.Contains(err.Error(), "differs from skep.outward") {
 		t.Errorf("an unconverted alias: %v", err)
 	}
 }

@@ -38,6 +38,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/dockerapi/local"
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/platform/logflow"
+	"github.com/skep-dev/skep/internal/sim/fixture"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
@@ -216,7 +217,7 @@ func (c *counter) Read(b []byte) (int, error) {
 // tasks are made at once; without orchestrator there are none.
 func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	t.Helper()
-	d := &daemon{state: replica.NewMemory(store.Empty()), info: swarm.Info{LocalNodeState: swarm.LocalNodeStateInactive}}
+	d := &daemon{state: replica.NewMemory(fixture.Migrated(t)), info: swarm.Info{LocalNodeState: swarm.LocalNodeStateInactive}}
 	server := grpc.NewServer(grpc.UnaryInterceptor(receivePrincipal))
 	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, features.Nodes{})
 	skepv1.RegisterImagesServer(server, copier.New(copier.Config{

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // copyOfProject writes a project to a new directory, and changes to that.
@@ -158,7 +159,7 @@ func TestTakingProtectedDataNeedsConsent(t *testing.T) {
 					return err
 				}
 				used := &skepv1.VolumeCopy{NodeId: "n1", Hostname: "n1", Volumes: []*skepv1.LocalVolume{{Name: "shop_data"}}}
-				return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "shop_db", Slot: 1, Current: used})
+				return oldslots.Put(tx, &skepv1.SlotVolumes{Service: "shop_db", Slot: 1, Current: used})
 			})
 			isRefused := func(o deploy.Options) bool {
 				o.Prune = true

@@ -43,7 +43,6 @@ type kindSample struct {
 func samples() map[string]kindSample {
 	return map[string]kindSample{
 		"skep.admission":          {new(skepv1.AdmissionRules), ""},
-		"skep.release-defaults":   {new(skepv1.DefaultsRelease), ""},
 		"skep.auto-prune":         {new(skepv1.AutoPrune), ""},
 		"skep.backup":             {new(skepv1.BackupStatus), "shop_web/1"},
 		"skep.backup-target":      {new(skepv1.BackupTarget), "nas"},

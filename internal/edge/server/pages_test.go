@@ -32,7 +32,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -102,9 +101,6 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 	t.Cleanup(server.Close)
 	c = clientOf(t, server)
 	must[client.SwarmInitResult](t)(c.SwarmInit(t.Context(), client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377"}))
-	if _, err := d.state.Update(t.Context(), func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") }); err != nil {
-		t.Fatal(err)
-	}
 	b = &browser{T: t, url: server.URL + "/skep/v1/ui/", role: "operator", site: "same-origin", state: d.state, daemon: d}
 	return b, c, func() string {
 		cancel()

@@ -92,7 +92,7 @@ func (p *publicName) read(s *store.Snapshot) *knownName {
 	}
 	record := certs.Read(s, c).Record
 	k := &knownName{host: c.Host, ordering: record.GetOrder() != nil, proxies: prefixes(settings.GetTrustedProxies())}
-	k.challenges, _ = certs.HTTPResponses(s, []routes.ServedHost{c})
+	k.challenges = certs.HTTPResponses(s, []routes.ServedHost{c})
 	chain, key := record.GetCurrent().GetChain(), record.GetCurrent().GetKey()
 	if k.issued = len(chain) > 0; !k.issued {
 		if !k.ordering {

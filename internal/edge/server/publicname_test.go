@@ -20,7 +20,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -30,7 +29,6 @@ func TestPublicName(t *testing.T) { synctest.Test(t, testPublicName) }
 
 func testPublicName(t *testing.T) {
 	state, conns := fixture.NewState(t, fixture.Cluster()), make(chan net.Conn)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	p := &publicName{cfg: &Config{UIConnections: conns, Now: time.Now, Log: slog.New(slog.DiscardHandler)}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var group errgroup.Group

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -36,7 +35,7 @@ func newRegistrySwarm(t *testing.T) *registrySwarm {
 	d := newDaemon(t, false)
 	d.found(t, true)
 	must[*store.Snapshot](t)(d.state.Update(t.Context(), func(tx *store.Tx) error {
-		return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "")
+		return nil
 	}))
 	s := &registrySwarm{T: t, engine: fake.New(fake.Config{Registry: []fake.Image{{Ref: "example.test/other:1"}}})}
 	node := local.New(local.Config{Engine: s.engine, Log: slog.New(slog.DiscardHandler), DaemonID: d.Facts().ID, DaemonName: d.Facts().Name})

@@ -1,14 +1,10 @@
 package server_test
 
 import (
-	"crypto/rand"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
-
-	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // TestRegistries: the swarm keeps credentials that a registry accepts, and shows no password.
@@ -40,10 +36,6 @@ func TestRegistries(t *testing.T) {
 	}
 	if code, text := call("POST", "/swarm/init", "{}"); code != 200 {
 		t.Fatal(text)
-	}
-	if _, err := d.state.Update(t.Context(),
-		func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelClients, "") }); err != nil {
-		t.Fatal(err)
 	}
 	for _, step := range []struct {
 		method, path, body string

@@ -12,14 +12,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fakeidp"
-	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // adminShell runs commands without a terminal.
@@ -34,7 +32,6 @@ func newAdminShell(t *testing.T) adminShell {
 	t.Helper()
 	d := newDaemon(t, false)
 	d.found(t, true)
-	fixture.RaiseLevel(t, d.state, feature.LevelNewest)
 	return adminShell{t, d, strings.Replace(serve(t, d).URL, "http://", "tcp://", 1)}
 }
 

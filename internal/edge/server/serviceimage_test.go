@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -37,7 +35,7 @@ func (d *daemon) found(t *testing.T, copying bool) {
 				return err
 			}
 		}
-		return tx.RaiseLevel(rand.Reader, feature.LevelClients, "0.4.0")
+		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/skepapi"
@@ -128,9 +127,6 @@ func TestSkepClient(t *testing.T) {
 		t.Errorf("outside a swarm: %v", err)
 	}
 	if _, err := d.Init(ctx, swarm.InitRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := d.state.Update(ctx, func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.SetLimit(ctx, &skepv1.SetLimitRequest{Stack: "shop", Most: &skepv1.Amounts{Tasks: new(int64(3))}}); err != nil {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -20,7 +19,6 @@ import (
 // TestSessionExpires checks that a certificate expires although its session is still on record.
 func TestSessionExpires(t *testing.T) {
 	state, now := fixture.NewState(t), time.Now()
-	fixture.RaiseLevel(t, state, feature.LevelSignIn)
 	root, err := pki.NewUsersRoot(rand.Reader, now)
 	if err != nil {
 		t.Fatal(err)

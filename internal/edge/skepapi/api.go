@@ -67,7 +67,7 @@ func (a *API) Sections() []Section {
 		{"Users", a.userEndpoints()},
 		{"Single sign-on", a.signInEndpoints()},
 		{"Audit log", a.auditEndpoints()},
-		{"Nodes", slices.Concat(a.nodeEndpoints(), a.formerManagerEndpoints(), a.releaseDefaultsEndpoints(), a.diskEndpoints())},
+		{"Nodes", slices.Concat(a.nodeEndpoints(), a.formerManagerEndpoints(), a.diskEndpoints())},
 		{"Drains, rebalancing and canaries", a.moveEndpoints()},
 		{"Backups", a.backupEndpoints()},
 	}
@@ -80,7 +80,7 @@ func (a *API) Routes() []httpapi.Route {
 		for _, e := range section.Endpoints {
 			routes = append(routes, httpapi.Route{
 				Pattern: e.Pattern, Role: e.Role, Public: e.Public, Auditors: e.Auditors, Scope: e.Scope, Audit: e.Audit, Summary: e.Summary,
-				Handler: e.Handler,
+				Handler: a.checkingVersions(e),
 			})
 		}
 	}

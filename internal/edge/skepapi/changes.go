@@ -28,7 +28,7 @@ const AuditHandler = "audit"
 const auditTimeout = 5 * time.Second
 
 type auditRequest struct {
-	// Tail is the number of newest records to return if there is no Filter. Versions before 0.12.0 know only this field.
+	// Tail is the number of newest records to return if there is no Filter.
 	Tail int `json:"tail"`
 	// Filter asks for a page of Matches records instead.
 	Filter  *changeFilter `json:"filter,omitempty"`
@@ -78,7 +78,7 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 	}
 	asked := auditRequest{Tail: n}
 	if !filter.empty() {
-		asked = auditRequest{Tail: maxAuditTail, Filter: &filter, Matches: n}
+		asked = auditRequest{Filter: &filter, Matches: n}
 	}
 	ctx := r.Context()
 	cursor, err := a.Manager.Follow()
@@ -123,8 +123,7 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 	return out, nil
 }
 
-// page returns the newest n records of logs that match, ordered by time. Managers of older versions have not applied
-// the filter.
+// page returns the newest n records of logs that match, ordered by time.
 func page(logs [][]client.Change, n int, filter changeFilter, match func(audit.Record) bool) []client.Change {
 	list := []client.Change{}
 	for _, c := range slices.Concat(logs...) {
@@ -167,8 +166,6 @@ func (a *API) recordsOf(ctx context.Context, node *api.Node, asked auditRequest)
 // missingReason briefly explains why a manager returned no records.
 func missingReason(err error) string {
 	switch {
-	case model.KindOf(err) == model.Unimplemented:
-		return "it needs version 0.5.0"
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("it did not answer within %s", auditTimeout)
 	}

@@ -37,7 +37,7 @@ const maxReportBody = 1 << 20
 func (a *API) deploymentEndpoints() []Endpoint {
 	return []Endpoint{
 		onLeader(a, Endpoint{
-			Pattern: "POST /skep/v1/stacks/{name}/deployment", Role: users.Operator, Scope: httpapi.Filtered,
+			Pattern: "POST /skep/v1/stacks/{name}/deployment", Deploys: true, Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "started a deployment of",
 			Doc: "Has the leader deploy services as the caller, each once its dependencies are ready. Joins an identical deployment " +
 				"that is running, and replaces any other.",
@@ -111,7 +111,7 @@ func (a *API) startDeployment(
 		},
 	}
 	names, err := checkDeployment(req.GetStack(), body)
-	if err = cmp.Or(err, deployments.CheckMessage(body.Message), a.checkSettings(req)); err != nil {
+	if err = cmp.Or(err, deployments.CheckMessage(body.Message)); err != nil {
 		return nil, err
 	}
 	authz.SetChange(r, "services: "+strings.Join(names, ", "))

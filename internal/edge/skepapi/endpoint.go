@@ -16,8 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -40,6 +38,8 @@ type Endpoint struct {
 	Doc string
 	// AnyNode marks an endpoint that workers serve too.
 	AnyNode bool
+	// Deploys marks an endpoint by which skep deploys or rolls back. An older skep may not call it.
+	Deploys bool
 	// Query lists the query parameters.
 	Query []Param
 	// MaxBody bounds a request body that is a message of skep.v1, in bytes. The default is smallBody.
@@ -117,9 +117,6 @@ func onLeader[Req, Resp any](
 	a *API, e Endpoint, serve func(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *Req) (Resp, error),
 ) Endpoint {
 	return handle(e, func(r *http.Request, req *Req) (none Resp, err error) {
-		if err := a.checkSettings(req); err != nil {
-			return none, err
-		}
 		leader, err := a.Manager.Conn()
 		if err != nil {
 			return none, err
@@ -132,26 +129,6 @@ func onLeader[Req, Resp any](
 		}
 		return resp, err
 	})
-}
-
-// checkSettings rejects a request with a setting that the leader may be too old for, and would then ignore.
-func (a *API) checkSettings(request any) error {
-	m, ok := request.(proto.Message)
-	if !ok {
-		return nil
-	}
-	level, field := feature.SettingLevel(m)
-	if level == feature.LevelBase {
-		return nil
-	}
-	cursor, err := a.Manager.Follow()
-	if err != nil {
-		return err
-	}
-	if common, _, _ := feature.CommonLevel(cursor.Snapshot().Nodes()); common >= level {
-		return nil // the leader waits for the swarm's level to follow
-	}
-	return featurelevel.Require(cursor.Snapshot(), level, "the setting "+string(field.Name()))
 }
 
 // forward completes an endpoint that passes its request to one RPC of the leader. prepare, which may be nil, first

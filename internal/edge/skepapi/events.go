@@ -8,9 +8,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -44,9 +42,6 @@ func (a *API) events(r *http.Request, _ *noBody) (*skepv1.ListEventsResponse, er
 	}
 	cursor, err := a.Manager.Follow()
 	if err != nil {
-		return nil, err
-	}
-	if err := featurelevel.Require(cursor.Snapshot(), feature.LevelEvents, "the event timeline"); err != nil {
 		return nil, err
 	}
 	s, err := scope.View(r.Context(), cursor.Snapshot())

@@ -1,7 +1,6 @@
 package skepapi
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -16,7 +15,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -55,7 +53,7 @@ func (a *API) historyEndpoints() []Endpoint {
 			},
 		}, serviceHistory),
 		onLeader(a, Endpoint{
-			Pattern: "POST /skep/v1/services/{id}/return", Role: users.Operator, Scope: httpapi.Filtered,
+			Pattern: "POST /skep/v1/services/{id}/return", Deploys: true, Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "rolled back service",
 			Doc:     "Rolls a service back to a revision, if its images still exist.",
 			Query: []Param{
@@ -73,7 +71,7 @@ func (a *API) historyEndpoints() []Endpoint {
 			req.Stack = r.PathValue("name")
 		}),
 		onLeader(a, Endpoint{
-			Pattern: "POST /skep/v1/stacks/{name}/return", Role: users.Operator, Scope: httpapi.Filtered,
+			Pattern: "POST /skep/v1/stacks/{name}/return", Deploys: true, Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "rolled back stack",
 			Doc:     "Rolls a stack back to a revision, if its plan passes and its images still exist.",
 			Query: []Param{
@@ -154,7 +152,7 @@ func (a *API) rollBackService(
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
 	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnTo(ctx, req)
-	if err = cmp.Or(err, rollback.CheckSupport(req.GetOptions(), resp.GetDetails())); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	refused := planRefusal(resp.GetPlan()) != nil // the rollback itself returns that error, with its status
@@ -184,7 +182,7 @@ func (a *API) rollBackStack(
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
 	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnStackTo(ctx, req)
-	if err = cmp.Or(err, rollback.CheckSupport(req.GetOptions(), resp.GetDetails())); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun)

@@ -73,9 +73,6 @@ func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*ske
 	authz.SetObject(r, pattern)
 	keys := redact.Describe(&skepv1.ChangeTrustRequest{Keys: req.GetKeys(), Team: req.GetTeam(), Stack: req.GetStack(), Warn: req.GetWarn()})
 	authz.SetChange(r, strings.TrimSpace(strings.ToLower(req.GetChange().String())+" "+keys))
-	if err := a.checkSettings(req); err != nil {
-		return nil, err
-	}
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return nil, err

@@ -9,9 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -45,9 +43,6 @@ func (a *API) draining(r *http.Request, _ *noBody) ([]client.DrainingTask, error
 	node := state.Node(r.PathValue("id"))
 	if node == nil {
 		return nil, model.NotFoundError("node", r.PathValue("id"))
-	}
-	if err := featurelevel.Require(state, feature.LevelWorkloads, "paced drains"); err != nil {
-		return nil, err
 	}
 	tasks := []client.DrainingTask{}
 	for _, t := range preview.Draining(state, node, time.Now()) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/reach"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -36,7 +37,7 @@ func nodeError(n *api.Node, err error) error {
 	case err == nil:
 		return nil
 	case model.KindOf(err) == model.Unimplemented:
-		return model.Errorf(model.Unimplemented, "node %s runs Docker Engine or a version of Skep before 0.28.0: upgrade it", model.NodeName(n))
+		return feature.Lacks(n)
 	default:
 		return model.Errorf(model.Unavailable, "no response from node %s: %w", model.NodeName(n), err)
 	}

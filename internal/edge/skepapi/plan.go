@@ -25,7 +25,7 @@ import (
 func (a *API) planEndpoints() []Endpoint {
 	return []Endpoint{
 		onLeader(a, Endpoint{
-			Pattern: "POST /skep/v1/plan", Role: users.Operator, Scope: httpapi.Filtered,
+			Pattern: "POST /skep/v1/plan", Deploys: true, Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "planned a deployment of",
 			Doc:     "Returns what deploying a stack would change, as `skep deploy --plan`. Without `Stack`, plans updates of services.",
 		}, a.plan),

@@ -95,9 +95,6 @@ func changeTeam(
 // applyPolicy first fetches the signatures of the service images that the rules cover, so that their tasks can still
 // start.
 func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
-	if err := a.checkSettings(req); err != nil {
-		return nil, err
-	}
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return nil, err

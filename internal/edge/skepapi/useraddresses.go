@@ -8,19 +8,17 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // fillAddresses sets the addresses of this manager in a request for a file or a link. The one that a remote client has
 // used should work for other users too.
-func (a *API) fillAddresses(s *store.Snapshot, r *http.Request, req *skepv1.CertificateRequest) {
+func (a *API) fillAddresses(r *http.Request, req *skepv1.CertificateRequest) {
 	req.Manager = a.Membership.Status().NodeAddr
 	isFile := req.GetLink() == ""
 	if host, _, err := net.SplitHostPort(r.Host); err == nil && r.TLS != nil {
 		req.Connected = host
-		if listsBoth := users.IsRemoteHost(host) && s.Allows(feature.LevelSafeguards); isFile && !listsBoth {
+		if listsBoth := users.IsRemoteHost(host); isFile && !listsBoth {
 			req.Manager = host
 		}
 	} else if isFile && a.Users != nil && !a.servesAt(req.GetConnected(), req.GetPort()) {

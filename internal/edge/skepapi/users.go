@@ -139,7 +139,7 @@ func (a *API) certify(
 	if err != nil {
 		return nil, err
 	}
-	a.fillAddresses(cursor.Snapshot(), r, req)
+	a.fillAddresses(r, req)
 	if req.GetLink() != "" {
 		return a.link(cursor.Snapshot(), role, req, issue)
 	}

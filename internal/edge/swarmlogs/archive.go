@@ -22,7 +22,7 @@ func (r *reading) archivingNodes(s *store.Snapshot, known []string) (ids []strin
 	var down []string
 	for n := range s.Nodes() {
 		switch {
-		case slices.Contains(known, n.GetId()) || feature.LevelOf(n.GetDescription()) < feature.LevelHomes:
+		case slices.Contains(known, n.GetId()) || !feature.Supported(n.GetDescription()):
 		case n.GetStatus().GetState() == api.NodeStatus_READY:
 			ids = append(ids, n.GetId())
 		default:

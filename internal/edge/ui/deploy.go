@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -105,20 +104,12 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 			step.Note = "the file cannot define it, so it is neither updated nor removed"
 		}
 	}
-	at, err := c.follow()
-	if err != nil {
-		return err
-	}
-	waits, durable := len(dependencyNotes(loaded)) > 0, at.Snapshot().Allows(feature.LevelEvents)
-	if waits && !durable {
-		notes = append(notes, "keep this page open until the deployment ends: the leader can run it only when all managers run Skep "+
-			feature.SinceVersion(feature.LevelEvents))
-	}
+	waits := len(dependencyNotes(loaded)) > 0
 	apply := func(ctx context.Context) (_ string, err error) {
 		if !waits {
 			ctx = context.WithoutCancel(ctx) // it takes moments, and closing the page must not leave half a stack
 		}
-		if d.LeaderDeploys() || waits && durable {
+		if d.LeaderDeploys() || waits {
 			err = c.submit(ctx, d, answer.GetId())
 		} else {
 			err = d.Apply(ctx, answer.GetId())

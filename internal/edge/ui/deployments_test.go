@@ -20,7 +20,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -41,7 +40,6 @@ func ofShop(name string) *api.Service {
 func newShop(t *testing.T) *bench {
 	t.Helper()
 	b := newBench(t, node("n1"))
-	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	b.change(t, func(tx *store.Tx) error {
 		return errors.Join(tx.Create(ofShop("web")), history.Record(tx, history.Author{Who: "cn=ann", Message: "First release"}))
 	})

@@ -63,9 +63,6 @@ func (c *caller) serviceOf(ctx context.Context, form url.Values, title string) (
 func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*plan, error) {
 	answer, err := c.skep.Plan(ctx, skepclient.PlanRequest{Services: []swarm.ServiceSpec{s.Spec}})
 	if err != nil {
-		if strings.Contains(err.Error(), "no stack given") {
-			err = model.Errorf(model.Unimplemented, "the leader needs version 0.5.0 to plan this")
-		}
 		return p, err
 	}
 	p.show(answer, func(ctx context.Context) (string, error) {

@@ -24,7 +24,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -221,7 +220,6 @@ func TestRollbackButton(t *testing.T) {
 	web := service("web", 1)
 	b := newBench(t, node("n1"))
 	b.Clock = func() time.Time { return time.Now().Add(-2 * time.Minute) }
-	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	b.change(t, func(tx *store.Tx) error {
 		return errors.Join(tx.Create(web), history.Record(tx, history.Author{Who: "cn=ann"}))
 	})
@@ -370,11 +368,9 @@ func TestOverviewShowsNotes(t *testing.T) {
 	db := service("db", 1)
 	db.Spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 	b := newBench(t, node("n1"), db, task("t1", db, 1, api.TaskState_RUNNING))
-	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
-	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (3)") || !strings.Contains(page, "<code>skep volume protect on</code>") ||
-		!strings.Contains(page, "<code>skep nodes defaults</code>") ||
+	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (1)") ||
 		!strings.Contains(page, "is not backed up, because no backup is set up") {
-		t.Errorf("with an unprotected volume:\n%s", page)
+		t.Errorf("with a volume without a backup:\n%s", page)
 	}
 }
 
@@ -382,7 +378,7 @@ func TestRouteOfWebUI(t *testing.T) {
 	b := newBench(t)
 	b.change(t, func(tx *store.Tx) error {
 		settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "admin.test"}}
-		return errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), routes.Settings().Put(tx, rand.Reader, settings))
+		return errors.Join(routes.Settings().Put(tx, rand.Reader, settings))
 	})
 	if page := b.page(t, "routes"); !strings.Contains(page, ">Web UI<") {
 		t.Errorf("the name of the web UI has no target:\n%s", page)

@@ -68,6 +68,8 @@ type AutoBackups struct {
 
 	mu  sync.Mutex
 	err error // of the last backup
+	// upgradeIndex is the raft index of the pre-upgrade backup that this daemon has made, or zero.
+	upgradeIndex uint64
 }
 
 // NewAutoBackups returns the automatic backups of a daemon.
@@ -118,23 +120,49 @@ func (b *AutoBackups) BeforeUpgrade(raftDir string, keys *keystore.Store, kek []
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		b.Log.Warn("cannot read the version that last used the data root", slog.Any("error", err))
 	}
-	before := strings.TrimSpace(string(was))
-	if before == b.Version {
+	if strings.TrimSpace(string(was)) == b.Version {
 		return
 	}
 	if raftstore.Exists(raftDir) {
-		begin := time.Now()
-		file, err := b.saveStored(raftDir, keys, kek)
-		if err != nil {
-			err = fmt.Errorf("back up the swarm before version %s: %w", b.Version, err)
-			b.setErr(err)
-			b.Log.Error("no backup was made before the upgrade", slog.Any("error", err))
-		} else {
-			b.Log.Info("saved the swarm's state before the upgrade",
-				slog.String("file", file), slog.String("before", before), slog.String("version", b.Version), slog.Duration("took", time.Since(begin)))
-		}
+		b.saveBeforeUpgrade(kek, func() ([]byte, uint64, error) { return b.encodeStored(raftDir, keys, kek) })
 	}
 	b.RecordVersion()
+}
+
+// BeforeMigration backs up the state that a leader is about to migrate, if that has changed since BeforeUpgrade. index is
+// that of its last change. Failures are reported and do not prevent the migration, without which the swarm has no leader.
+func (b *AutoBackups) BeforeMigration(index uint64, kek []byte, encode func() ([]byte, error)) {
+	b.mu.Lock()
+	isSaved := index <= b.upgradeIndex
+	b.mu.Unlock()
+	if isSaved {
+		return
+	}
+	b.saveBeforeUpgrade(kek, func() ([]byte, uint64, error) {
+		data, err := encode()
+		return data, index, err
+	})
+}
+
+// saveBeforeUpgrade writes a pre-upgrade backup, and reports the result. encode returns the state and its raft index.
+func (b *AutoBackups) saveBeforeUpgrade(kek []byte, encode func() ([]byte, uint64, error)) {
+	var file string
+	begin := time.Now()
+	data, index, err := encode()
+	if err == nil {
+		file, err = b.putLocally(data, kek)
+	}
+	if err != nil {
+		err = fmt.Errorf("back up the swarm before version %s: %w", b.Version, err)
+		b.setErr(err)
+		b.Log.Error("no backup was made before the upgrade", slog.Any("error", err))
+		return
+	}
+	b.mu.Lock()
+	b.upgradeIndex = index
+	b.mu.Unlock()
+	b.Log.Info("saved the swarm's state before the upgrade",
+		slog.String("file", file), slog.String("version", b.Version), slog.Duration("took", time.Since(begin)))
 }
 
 // RecordVersion records that this version has used the data root.
@@ -144,9 +172,28 @@ func (b *AutoBackups) RecordVersion() {
 	}
 }
 
-// saveStored writes a backup of the raft log on disk. It writes to the local disk so that a remote
-// host cannot delay startup.
-func (b *AutoBackups) saveStored(raftDir string, keys *keystore.Store, kek []byte) (string, error) {
+// encodeStored returns a backup of the raft log on disk, and its raft index.
+func (b *AutoBackups) encodeStored(raftDir string, keys *keystore.Store, kek []byte) ([]byte, uint64, error) {
+	_, deks, err := keys.Keys(kek)
+	if err != nil {
+		return nil, 0, err
+	}
+	state, index, err := replica.Stored(raftDir, slog.New(slog.DiscardHandler), deks...)
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(state.GetStore().GetClusters()) == 0 {
+		return nil, 0, model.Errorf(model.NotFound, "the raft log has no swarm yet")
+	}
+	data, err := statebackup.Encode(statebackup.Info{
+		ClusterID: state.GetStore().GetClusters()[0].GetId(), Index: index, CreatedAt: time.Now(), Version: b.Version,
+	}, state)
+	return data, index, err
+}
+
+// putLocally stores a pre-upgrade backup, and returns its file. It writes to the local disk so that a remote host cannot
+// delay the upgrade.
+func (b *AutoBackups) putLocally(data, kek []byte) (string, error) {
 	to, err := b.Config.recipients()
 	if err != nil {
 		return "", err
@@ -157,23 +204,6 @@ func (b *AutoBackups) saveStored(raftDir string, keys *keystore.Store, kek []byt
 			return "", err
 		}
 		to = []age.Recipient{key.Recipient()}
-	}
-	_, deks, err := keys.Keys(kek)
-	if err != nil {
-		return "", err
-	}
-	state, index, err := replica.Stored(raftDir, slog.New(slog.DiscardHandler), deks...)
-	if err != nil {
-		return "", err
-	}
-	if len(state.GetStore().GetClusters()) == 0 {
-		return "", model.Errorf(model.NotFound, "the raft log has no swarm yet")
-	}
-	data, err := statebackup.Encode(statebackup.Info{
-		ClusterID: state.GetStore().GetClusters()[0].GetId(), Index: index, CreatedAt: time.Now(), Version: b.Version,
-	}, state)
-	if err != nil {
-		return "", err
 	}
 	return DefaultStore(b.DataRoot).Put("upgrade", "to-"+b.Version, time.Now(), data, upgradeBackups, to...)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
 )
 
 // Swarm implements the parts of the Docker Engine API and the Skep API that the commands use. A test may access its
@@ -116,6 +117,7 @@ func reject(w http.ResponseWriter, code int, format string, args ...any) {
 
 // ServeHTTP implements [http.Handler].
 func (f *Swarm) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r.URL.Path = Path(r)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	path := r.URL.Path
@@ -368,4 +370,9 @@ func (f *Swarm) serveExec(w http.ResponseWriter, r *http.Request, rest string) {
 	default:
 		reject(w, 404, "page not found")
 	}
+}
+
+// Path returns the path of a request as the API reference has it, without the client's release.
+func Path(r *http.Request) string {
+	return strings.Replace(r.URL.Path, skepclient.VersionedPrefix, "/skep/v1", 1)
 }

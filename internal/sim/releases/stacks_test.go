@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"crypto/rand"
 	"fmt"
 	"maps"
 	random "math/rand/v2"
@@ -14,8 +13,6 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
@@ -89,10 +86,8 @@ func (m *team) play() {
 	m.followAdvice()
 }
 
-// setUp chooses the swarm's defaults, the stack's settings and whether it follows a branch.
+// setUp chooses the stack's settings and whether it follows a branch.
 func (m *team) setUp() {
-	defaults := oneOf(m, releasedefaults.Newest, releasedefaults.Newest, releasedefaults.Base)
-	m.write(func(tx *store.Tx) error { return releasedefaults.Set(tx, rand.Reader, defaults) })
 	update := func() string {
 		return oneOf(m, "", "", "order: start-first, ", "order: stop-first, ") +
 			oneOf(m, "", "", "failure_action: rollback", "failure_action: pause")
@@ -114,7 +109,7 @@ volumes: {data: {}, uploads: {}}
 		time.Sleep(10 * time.Second)
 	}
 	m.last = release{db: {image: good + ":db"}}
-	fmt.Fprintf(&m.transcript, "defaults of %s, git: %t\n%s", defaults, m.usesGit, m.template)
+	fmt.Fprintf(&m.transcript, "git: %t\n%s", m.usesGit, m.template)
 }
 
 // do runs a command, often with a change of leader in the meantime, and lets the swarm settle.

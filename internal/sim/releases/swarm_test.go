@@ -80,7 +80,6 @@ func startSwarm(t *testing.T) *swarm {
 		})
 	}
 	s := &swarm{T: t, state: fixture.NewState(t, objects...), endTerm: func() {}}
-	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}, Random: rand.Reader})
 	s.history = releases.NewHistory(s.ops)
 	s.ctx, s.cancel = context.WithCancel(t.Context())

@@ -152,16 +152,8 @@ func playWith(t *testing.T, seed, n uint64, counts map[string]int, set commandSe
 	synctest.Test(t, func(t *testing.T) {
 		u := newUser(t)
 		u.random, u.counts, u.set = random.New(random.NewPCG(seed, n)), counts, set
-		if set == basicSet || pick(u, false, true) {
-			u.asUpgraded()
-		}
 		u.play()
 	})
-}
-
-// asUpgraded makes the swarm release the volumes of a removed node, as one that an earlier version has created does.
-func (u *user) asUpgraded() {
-	u.must(u.write(func(tx *store.Tx) error { return volumes.SetWaitAfterNodeRemoval(tx, rand.Reader, false) }))
 }
 
 // user issues the commands of one sequence.

@@ -103,7 +103,6 @@ func TestFailover(t *testing.T) {
 		u.wantStatus("Node n1 keeps the old data")
 	})
 	standbyScenario(t, "removing the node confirms nothing, and releases nothing", func(u *user) {
-		u.asUpgraded()
 		u.change("n1", cut)
 		u.must(u.removeHost(u.host("n1")))
 		u.settle()

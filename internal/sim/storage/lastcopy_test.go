@@ -228,7 +228,6 @@ func TestLastCopy(t *testing.T) {
 		u.wantWrites("n1", writes)
 	})
 	standbyScenario(t, "the removal of the node keeps the standby of a service that has lost its label", func(u *user) {
-		u.asUpgraded()
 		u.change("n1", cut)
 		u.deploy(serviceSpec("db", 1, nil, "data"))
 		u.must(u.removeHost(u.host("n1")))

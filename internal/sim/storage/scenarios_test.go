@@ -159,11 +159,7 @@ func TestDefault(t *testing.T) {
 		u.must(u.remove(u.service("web")))
 		u.wantNoProblem()
 	})
-	scenario(t, "an upgraded swarm is told once", func(u *user) {
-		u.must(u.write(func(tx *store.Tx) error {
-			return tx.Remove(model.Resources, tx.Snapshot().IDByName(model.Resources, model.VolumeSettingsKind))
-		}))
-		u.wantStatus("service db would start elsewhere", "skep volume protect on")
+	scenario(t, "it can be turned off", func(u *user) {
 		_, err := u.volumes.SetVolumeProtection(u.Context(), &skepv1.SetVolumeProtectionRequest{On: false})
 		u.must(err)
 		u.wantStatus()
@@ -407,13 +403,14 @@ func TestStateRestore(t *testing.T) {
 		}
 	})
 	scenario(t, "a volume has moved off a node that is then removed", func(u *user) {
-		u.asUpgraded()
 		saved := u.state.View()
 		u.must(u.moveTo("db", "n3"))
 		u.settle()
 		u.change("n1", cut)
 		u.restoreTo(saved)
 		u.loseNode("n1")
+		u.wantOn("db")
+		u.assignTo("db", "n3")
 		u.wantOn("db", "n3")
 	})
 	scenario(t, "a writer has filled a volume that the state knows only from a reader", func(u *user) {
@@ -544,18 +541,19 @@ func TestLostNode(t *testing.T) {
 		u.wantOn("web", node, node)
 	})
 	scenario(t, "the copy of a removed replica is not used", func(u *user) {
-		u.asUpgraded()
 		u.deploy(serviceSpec("db", 2, nil, "data"))
 		u.wantOn("db", "n1", "n2")
 		u.deploy(serviceSpec("db", 1, nil, "data"))
 		u.loseNode("n1")
+		u.must(u.release(u.slot("db")))
+		u.settle()
 		u.wantOn("db", "n3")
 	})
 	scenario(t, "a reader waits if its volumes are apart afterwards", func(u *user) {
-		u.asUpgraded()
-		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n1"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
+		u.deploy(serviceSpec("db", 1, optOut, "data"))
+		u.deploy(pinned(serviceSpec("app", 1, optOut, "logs"), "n1"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.change("n1", cut)
-		u.deploy(pinned(serviceSpec("db", 1, nil, "data"), "n2"), pinned(serviceSpec("app", 1, nil, "logs"), "n3"), serviceSpec("web", 0, nil, "data:ro", "logs:ro"))
+		u.deploy(pinned(serviceSpec("db", 1, optOut, "data"), "n2"), pinned(serviceSpec("app", 1, optOut, "logs"), "n3"), serviceSpec("web", 0, nil, "data:ro", "logs:ro"))
 		u.loseNode("n1")
 		u.deploy(serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.wantOn("web")

@@ -19,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -61,7 +60,6 @@ func startSwarm(t *testing.T) *swarm {
 		objects = append(objects, s.hosts[len(s.hosts)-1].node())
 	}
 	s.oracle, s.state = newOracle(s), fixture.NewState(t, objects...)
-	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	if err := s.write(func(tx *store.Tx) error {
 		return backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"})
 	}); err != nil {
@@ -99,7 +97,7 @@ func (s *swarm) lead() {
 func (s *swarm) restoreState(saved *store.Snapshot) {
 	s.stop()
 	state := proto.CloneOf(&api.Snapshot{Store: store.Encode(saved)})
-	if err := errors.Join(statebackup.RecordVolumes(state, saved.Index(), feature.LevelNewest, rand.Reader, time.Now()),
+	if err := errors.Join(statebackup.RecordVolumes(state, saved.Index(), rand.Reader, time.Now()),
 		statebackup.ForgetTransfers(state, saved.Index(), rand.Reader, time.Now())); err != nil {
 		s.Fatal(err)
 	}

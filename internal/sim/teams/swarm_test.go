@@ -67,7 +67,6 @@ func startSwarm(t *testing.T) *swarm {
 		objects = append(objects, n)
 	}
 	s := &swarm{T: t, state: fixture.NewState(t, objects...), endTerm: func() {}}
-	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}, Random: rand.Reader})
 	s.rotation = releases.NewRotation(s.state, rand.Reader)
 	var agents sync.WaitGroup

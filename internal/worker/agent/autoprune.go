@@ -5,23 +5,16 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/platform/wire"
-	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// AutoPruneMode asks the leader what this node is to remove by itself. After an error, that is nothing.
-func (a *Agent) AutoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
+// AutoPrunes asks the leader whether this node is to remove images by itself. After an error, it is not.
+func (a *Agent) AutoPrunes(ctx context.Context) (bool, error) {
 	leader, err := a.imagesClient()
 	if err != nil {
-		return runtime.AutoPruneOff, err
+		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	switch resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Referenced: true}); {
-	case !resp.GetAutoPrune():
-		return runtime.AutoPruneOff, wire.FromStatus(err)
-	case resp.GetPruneEarly():
-		return runtime.AutoPruneEarly, nil
-	default:
-		return runtime.AutoPrunePulled, nil
-	}
+	resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Referenced: true})
+	return resp.GetAutoPrune(), wire.FromStatus(err)
 }

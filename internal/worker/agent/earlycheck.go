@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -26,11 +25,11 @@ const (
 	earlyPollMax = 250 * time.Millisecond
 )
 
-// startEarlyChecks runs the health check of a starting task ahead of its schedule, if its service has the defaults of
-// 1.2. ended receives a value once the checks are over.
+// startEarlyChecks runs the health check of a starting task ahead of its schedule.
+// ended receives a value once the checks are over.
 func (m *managed) startEarlyChecks(ctx context.Context, task *api.Task, id string) (ended <-chan struct{}, stop func()) {
 	engine, ok := m.w.cfg.Engine.(runtime.EarlyChecker)
-	if !ok || m.w.cfg.Networks == nil || !workload.HasDefaults(task.GetServiceAnnotations()) {
+	if !ok || m.w.cfg.Networks == nil {
 		return nil, func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -32,7 +32,7 @@ func TestHealthIsCheckedOnceTheTaskListens(t *testing.T) {
 			check := t.GetSpec().GetContainer().GetHealthcheck()
 			check.StartPeriod, check.StartInterval = durationpb.New(time.Hour), durationpb.New(20*time.Second)
 		}, true},
-		"without the defaults": {func(t *api.Task) { t.ServiceAnnotations.Labels = nil }, false},
+		"not deployed by skep": {func(t *api.Task) { t.ServiceAnnotations.Labels = nil }, true},
 		"no known port":        {func(t *api.Task) { t.Endpoint = nil }, false},
 		"only UDP":             {func(t *api.Task) { t.GetEndpoint().GetSpec().GetPorts()[0].Protocol = api.PortConfig_UDP }, false},
 	} {

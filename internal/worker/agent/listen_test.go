@@ -205,8 +205,8 @@ func TestListenWaitIsSkipped(t *testing.T) {
 		r.assign(checked, alone)
 		r.want("t1", api.TaskState_RUNNING, 2, 2)
 		r.want("t2", api.TaskState_RUNNING, 2, 2)
-		if asked := e.asked.Load(); asked != 0 {
-			t.Errorf("they were looked at %d times", asked)
+		if e.on.Load() {
+			t.Error("the tasks listen, so this shows nothing")
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// The OOM scores of tasks with the defaults of 1.2. The kernel kills the process with the largest sum of its score and
+// The OOM scores of tasks. The kernel kills the process with the largest sum of its score and
 // its share of the memory, in thousandths. No score is negative, because not every host lets a daemon lower one.
 const (
 	// sparedScore is that of a protected task, and of one within its reservation. crun takes 0 for no score.
@@ -48,8 +48,7 @@ type MemoryWatcher interface {
 
 // hasDefaultScore reports whether Skep chooses the OOM score of a task.
 func hasDefaultScore(task *api.Task) bool {
-	return workload.HasDefaults(task.GetServiceAnnotations()) &&
-		task.GetSpec().GetContainer().GetOomScoreAdj() == 0 && optionsOf(task).OOMScoreAdj == nil
+	return task.GetSpec().GetContainer().GetOomScoreAdj() == 0 && optionsOf(task).OOMScoreAdj == nil
 }
 
 func reservedMemory(task *api.Task) int64 {

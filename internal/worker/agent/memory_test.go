@@ -39,10 +39,9 @@ func TestScoreFollowsReservation(t *testing.T) {
 		protected string
 		want      string
 	}{
-		"defaults":    {map[string]string{workload.DefaultsLabel: "1.2"}, "", "[1 300 1]"},
-		"protected":   {map[string]string{workload.DefaultsLabel: "1.2"}, "true", "[1 1 1]"},
-		"own score":   {map[string]string{workload.DefaultsLabel: "1.2", "skep.oom-score-adj": "0"}, "", "[0 0 0]"},
-		"no defaults": {nil, "", "[0 0 0]"},
+		"defaults":  {nil, "", "[1 300 1]"},
+		"protected": {nil, "true", "[1 1 1]"},
+		"own score": {map[string]string{"skep.oom-score-adj": "0"}, "", "[0 0 0]"},
 	} {
 		task := &api.Task{
 			Annotations:        &api.Annotations{Labels: map[string]string{workload.ProtectedLabel: c.protected}},

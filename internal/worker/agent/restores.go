@@ -38,8 +38,8 @@ func (a *Agent) serveRestore(ctx context.Context, c *volumebackup.Call, call *sk
 // images of users stay unless auto-prune would remove them too.
 func (a *Agent) prune(ctx context.Context, dryRun bool) (bytes uint64, err error) {
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
-		mode, _ := a.AutoPruneMode(ctx) // without a leader, CleanImages fails too
-		_, bytes, err = cleaner.CleanImages(ctx, runtime.CleanOptions{DryRun: dryRun, KeepUntagged: mode != runtime.AutoPruneEarly})
+		autoPrunes, _ := a.AutoPrunes(ctx) // without a leader, CleanImages fails too
+		_, bytes, err = cleaner.CleanImages(ctx, runtime.CleanOptions{DryRun: dryRun, KeepUntagged: !autoPrunes})
 	}
 	return bytes, err
 }

@@ -66,7 +66,7 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 func convertSettings(s *skepv1.RouterSettings, networks []string) proxy.Settings {
 	return proxy.Settings{
 		HTTPPort: uint16(s.GetHttpPort()), HTTPSPort: uint16(s.GetHttpsPort()), TrustedProxies: prefixes(s.GetTrustedProxies()),
-		ProxyProtocol: s.GetProxyProtocol(), Thumbprint: s.GetAcmeThumbprint(), Networks: networks,
+		ProxyProtocol: s.GetProxyProtocol(), Networks: networks,
 		PublicPort: uint16(s.GetPublicPort()), TrustedHeaders: s.GetTrustedHeaders(), Challenges: s.GetChallenges(),
 		UIHost: s.GetUiHost(), UIServed: s.GetUiServed(),
 	}

@@ -96,8 +96,8 @@ type ImageCleaner interface {
 	KeepReferencedImages(referenced NeededImages)
 	// CleanImages returns the number and the size of the images that it has removed, or in a dry run would remove.
 	CleanImages(ctx context.Context, opts CleanOptions) (count int, bytes uint64, _ error)
-	// FollowAutoPrune sets the function that returns the swarm's mode. Until then, or if that fails, it is AutoPruneOff.
-	FollowAutoPrune(mode func(context.Context) (AutoPruneMode, error))
+	// FollowAutoPrune sets the function that reports whether auto-prune is on. Until then, or if that fails, it is off.
+	FollowAutoPrune(isOn func(context.Context) (bool, error))
 	// LayerUsage measures the layers on the disk.
 	LayerUsage(ctx context.Context) (LayerUsage, error)
 }
@@ -108,18 +108,6 @@ type CleanOptions struct {
 	// KeepUntagged keeps the images that were loaded or built by hand even if they have no tag.
 	KeepUntagged bool
 }
-
-// AutoPruneMode is what a node removes by itself, and when.
-type AutoPruneMode int
-
-const (
-	// AutoPruneOff removes nothing.
-	AutoPruneOff AutoPruneMode = iota
-	// AutoPrunePulled removes pulled images while space is low.
-	AutoPrunePulled
-	// AutoPruneEarly begins before space is low. It also removes untagged images, and as a last resort the build cache.
-	AutoPruneEarly
-)
 
 // LayerUsage is the size of layers, both compressed and unpacked, in bytes.
 type LayerUsage struct {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -21,7 +20,7 @@ func newAddress(tx *store.Tx, req *skepv1.CertificateRequest) *skepv1.UserCertif
 		Port: cmp.Or(req.GetPort(), portOfUsers(s)),
 	}
 	addsHost := !info.GetChosen() && users.IsRemoteHost(req.GetConnected()) && req.GetConnected() != info.GetHost()
-	if addsHost && s.Allows(feature.LevelSafeguards) {
+	if addsHost {
 		info.Host, info.OtherHosts = req.GetConnected(), []string{info.GetHost()}
 	}
 	return info

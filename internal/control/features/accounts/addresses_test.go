@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fakeidp"
-	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestAddressesOfFiles(t *testing.T) {
@@ -35,9 +33,7 @@ func TestAddressesOfFiles(t *testing.T) {
 	renew := func(user, host, connected string) (*skepv1.UserCertificateResponse, error) {
 		return s.RenewUser(ctx, &skepv1.RenewUserRequest{Name: user, Certificate: request(user, host, connected)})
 	}
-	// Older managers would not put a second host into their certificates.
-	want("10.0.0.1")(s.AddUser(ctx, &skepv1.AddUserRequest{Name: "keyed", Role: "admin", Certificate: request("keyed", "", "m1")}))
-	fixture.RaiseLevel(t, s.state, feature.LevelSafeguards)
+	want("10.0.0.1")(s.AddUser(ctx, &skepv1.AddUserRequest{Name: "keyed", Role: "admin", Certificate: request("keyed", "", "")}))
 	for _, unusable := range []string{"", "10.0.0.1", "localhost", "a.localhost", "127.0.1.1", "::1", "0.0.0.0", "fe80::1%eth0", "my_server"} {
 		want("10.0.0.1")(renew("keyed", "", unusable))
 	}

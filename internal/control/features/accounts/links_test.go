@@ -11,16 +11,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // TestLinks: a link gives one browser a session, with the rights of a user. Only a request without keep revokes it.
 func TestLinks(t *testing.T) {
-	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"))
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	code := users.LinkText("alice", "code")
 	add := func(name string, life time.Duration, link string) error {
 		_, err := o.AddUser(ctx, &skepv1.AddUserRequest{

@@ -5,8 +5,6 @@ import (
 	"sync"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,8 +44,6 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 		req.Provider.HasSecret = true
 	}
 	p := req.GetProvider()
-	level, _ := levelOf(p)
-	featurelevel.Await(ctx, o.state.Unscoped(), level)
 	if err := o.change(ctx, func(tx *store.Tx) error { return checkAddition(tx.Snapshot(), req) }); err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -80,19 +76,7 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 	return info, nil
 }
 
-// levelOf returns the feature level that a provider needs, and what needs it.
-func levelOf(p *skepv1.IdentityProvider) (_ feature.Level, what string) {
-	if p.GetHasSecret() || p.GetCallbackPort() != 0 {
-		return feature.LevelSafeguards, "client secrets and callback ports"
-	}
-	return feature.LevelSignIn, "single sign-on"
-}
-
 func checkAddition(s *store.Snapshot, req *skepv1.AddProviderRequest) error {
-	level, what := levelOf(req.GetProvider())
-	if err := featurelevel.Require(s, level, what); err != nil {
-		return err
-	}
 	if name := req.GetProvider().GetName(); !req.GetReplace() && signin.Providers().Get(s, name) != nil {
 		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it, "+
 			"or replace only its secret with `skep sso rotate`", name)

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -13,14 +12,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/signin"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fakeidp"
-	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 const clientSecret = "hunter2+/ &"
@@ -53,17 +48,6 @@ func TestLifeOfClientSecret(t *testing.T) {
 	}
 	people, withPort := s.idp.Spec("people", "skep"), s.idp.Spec("people", "skep")
 	withPort.CallbackPort = 5556
-	_, err := s.state.Update(t.Context(), func(tx *store.Tx) error {
-		manager := func(id string, level feature.Level) *api.Node {
-			engine := &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprintf("%d", level)}}
-			return &api.Node{Id: id, Role: api.NodeRole_MANAGER, Description: &api.NodeDescription{Engine: engine}}
-		}
-		return errors.Join(tx.Create(manager("older", feature.LevelSignIn)), tx.Create(manager("newer", feature.LevelSafeguards)))
-	})
-	s.must(nil, err)
-	s.refused("upgrade older")(s.replace(people, false, clientSecret))
-	s.refused("upgrade older")(s.replace(withPort, false, ""))
-	fixture.RaiseLevel(t, s.state, feature.LevelSafeguards)
 	s.refused("add a client ID")(s.replace(s.idp.Spec("jobs", ""), false, clientSecret))
 	s.refused("one line")(s.replace(people, false, "a\nb"))
 	s.refused("JSON document")(s.replace(people, false, `{"web":{"client_secret":"a"}}`))
@@ -87,7 +71,6 @@ func TestLifeOfClientSecret(t *testing.T) {
 
 func TestLeaderRedeemsCode(t *testing.T) {
 	s := newSSOSwarm(t)
-	fixture.RaiseLevel(t, s.state, feature.LevelSafeguards)
 	s.addUser("devs", "people", "groups=shop")
 	req, person := s.personFor("devs")
 	s.idp.Mux.HandleFunc("/stolen", func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") })

@@ -8,8 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -60,7 +58,7 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 }
 
 // checkSelfRenew rejects the permission to renew where it cannot work.
-func checkSelfRenew(s *store.Snapshot, u *skepv1.User, link bool) error {
+func checkSelfRenew(u *skepv1.User, link bool) error {
 	switch {
 	case !u.GetSelfRenew():
 		return nil
@@ -69,5 +67,5 @@ func checkSelfRenew(s *store.Snapshot, u *skepv1.User, link bool) error {
 	case link:
 		return model.Invalidf("user %s has a link, which cannot be renewed", u.GetName())
 	}
-	return featurelevel.Require(s, feature.LevelPipelines, "users who renew their own certificates")
+	return nil
 }

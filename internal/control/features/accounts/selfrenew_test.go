@@ -10,15 +10,13 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestSelfRenewal(t *testing.T) {
 	const life = 30 * 24 * time.Hour
-	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "14"))
-	fixture.RaiseLevel(t, state, feature.LevelPipelines)
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
 	must := func(_ any, err error) {
 		t.Helper()

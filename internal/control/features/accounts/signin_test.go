@@ -17,7 +17,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -40,7 +39,6 @@ type ssoSwarm struct {
 func newSSOSwarm(t *testing.T) *ssoSwarm {
 	t.Helper()
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)))
-	fixture.RaiseLevel(t, state, feature.LevelSignIn)
 	s := &ssoSwarm{Server: accounts.New(state, rand.Reader), t: t, state: state, idp: fakeidp.New(t)}
 	for name, client := range map[string]string{"jobs": "", "people": "skep"} {
 		s.must(s.AddProvider(t.Context(), &skepv1.AddProviderRequest{Provider: s.idp.Spec(name, client)}))

@@ -11,11 +11,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -85,7 +83,7 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 		if err := removeEndedLinks(tx); err != nil {
 			return err
 		}
-		if err := cmp.Or(checkScope(tx.Snapshot(), u), checkSelfRenew(tx.Snapshot(), u, req.GetCertificate().GetLink() != "")); err != nil {
+		if err := cmp.Or(checkScope(tx.Snapshot(), u), checkSelfRenew(u, req.GetCertificate().GetLink() != "")); err != nil {
 			return err
 		}
 		owners, had := teams.Of(tx.Snapshot()), users.Find(tx.Snapshot(), u.GetName())
@@ -138,18 +136,19 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 		if req.GetSetStacks() {
 			u.Stacks, u.Teams = req.GetStacks(), req.GetTeams()
 		}
-		if err := cmp.Or(users.Check(u), checkScope(tx.Snapshot(), u), checkSelfRenew(tx.Snapshot(), u, users.LinkOf(u) != nil)); err != nil {
+		if err := cmp.Or(users.Check(u), checkScope(tx.Snapshot(), u), checkSelfRenew(u, users.LinkOf(u) != nil)); err != nil {
 			return err
 		}
 		resp.User = u
 		owners := teams.Of(tx.Snapshot())
-		err := users.Put(tx, o.random, u)
-		if err != nil || !tx.Snapshot().Allows(feature.LevelTeams) {
+		if err := users.Put(tx, o.random, u); err != nil {
 			return err
 		}
-		if resp.Kept, err = swarmpolicy.KeepStacks(tx, o.random, owners); err != nil {
+		kept, err := swarmpolicy.KeepStacks(tx, o.random, owners)
+		if err != nil {
 			return err
 		}
+		resp.Kept = kept
 		return swarmpolicy.CheckTransfers(tx.Snapshot(), owners)
 	})
 	if err != nil {
@@ -294,13 +293,9 @@ func (o *Server) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) 
 
 // change runs fn in a transaction, after checking in the same transaction that the caller may manage users.
 func (o *Server) change(ctx context.Context, fn func(*store.Tx) error) error {
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelPolicies)
 	return o.state.Update(ctx, func(tx *store.Tx) error {
 		if tx.Snapshot().Cluster() == nil {
 			return model.ErrNoLeader
-		}
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelPolicies, "users"); err != nil {
-			return err
 		}
 		access, err := users.AccessOf(tx.Snapshot(), wire.PrincipalOf(ctx))
 		if err != nil {

@@ -20,7 +20,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/tokens"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -44,17 +43,13 @@ func certificateRequest(t *testing.T, life time.Duration) *skepv1.CertificateReq
 
 func TestUserLifecycle(t *testing.T) {
 	const quarter = 90 * 24 * time.Hour
-	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"),
-		fixture.SkepNode("2", api.NodeRole_MANAGER, "0.4.0", "3"))
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
 	alice := func() *skepv1.AddUserRequest {
 		return &skepv1.AddUserRequest{
 			Name: "alice", Role: "operator", Stacks: []string{"shop", "blog", "Shop"}, Certificate: certificateRequest(t, quarter),
 		}
 	}
-	_, err := o.AddUser(ctx, alice())
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know users: …")
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	for name, c := range map[string]struct {
 		change func(*skepv1.AddUserRequest)
 		want   string
@@ -174,8 +169,7 @@ func TestUserLifecycle(t *testing.T) {
 
 // TestUserProblems: admins hear of certificates that end, in time and from the state alone.
 func TestUserProblems(t *testing.T) {
-	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"))
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	now := time.Now()
 	_, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		for name, c := range map[string]struct{ life, left time.Duration }{
@@ -213,7 +207,6 @@ func TestUserProblems(t *testing.T) {
 // same port.
 func TestUsersAuthorityIsReplaced(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)))
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
 	_, err := o.RotateAuthority(ctx, new(skepv1.RotateAuthorityRequest))
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "the swarm has no user CA yet…")
@@ -250,7 +243,6 @@ func TestUsersAuthorityIsReplaced(t *testing.T) {
 
 func TestRemovalNamesCreatedAccess(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)))
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	o := accounts.New(state, rand.Reader)
 	add := func(ctx context.Context, name string) context.Context {
 		t.Helper()

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -47,13 +46,9 @@ func (d *Server) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsRequest
 // ChangeDefaults sets and removes defaults. With DryRun it writes nothing, and returns the resulting
 // defaults and the services whose new containers would differ.
 func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
-	level, what := feature.LevelPolicies, "defaults"
-	if added, _ := containeropt.ReadHardening(req.GetSet()); added.UserNS { // change reports errors
-		level, what = feature.LevelTeams, "user namespaces"
-	}
 	result, err := d.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: level, What: what,
-		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
+		Request: req,
+		Change:  func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
 	})
 	if err != nil {
 		return nil, err

@@ -15,7 +15,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -39,7 +38,6 @@ func TestDefaults(t *testing.T) {
 		}
 		return strings.Join(out, "; ")
 	}
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	create := func(ctx context.Context, name string, edits ...func(*api.ServiceSpec)) error {
 		_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: fixture.Spec(name, edits...)})
 		return err
@@ -97,7 +95,6 @@ func TestDefaults(t *testing.T) {
 // Defaults apply to a stack in every spelling, so every spelling must change the same ones.
 func TestDefaultsIgnoreCase(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	defaults := defaults.New(state, rand.Reader)
 	for _, req := range []*skepv1.ChangeDefaultsRequest{
 		{Stack: "Shop", Set: []string{"read-only"}},

@@ -7,10 +7,8 @@ import (
 	"io"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -42,9 +40,6 @@ func (d *Server) GetAutoPrune(ctx context.Context, _ *skepv1.GetAutoPruneRequest
 // SetAutoPrune implements skepv1.DisksServer.
 func (d *Server) SetAutoPrune(ctx context.Context, req *skepv1.AutoPrune) (*skepv1.AutoPrune, error) {
 	err := d.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafeguards, "how to remove images when space is low"); err != nil {
-			return err
-		}
 		return imagecopies.SetAutoPrune(tx, d.random, req.GetOn())
 	})
 	if err != nil {

@@ -6,19 +6,12 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/disks"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestAutoPrune(t *testing.T) {
 	state := fixture.NewState(t)
 	server := disks.New(state, rand.Reader)
-	for _, on := range []bool{true, false} {
-		if _, err := server.SetAutoPrune(t.Context(), &skepv1.AutoPrune{On: on}); err == nil {
-			t.Error("the setting is stored below its level")
-		}
-	}
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	for _, on := range []bool{true, false} {
 		if _, err := server.SetAutoPrune(t.Context(), &skepv1.AutoPrune{On: on}); err != nil {
 			t.Fatal(err)

@@ -14,8 +14,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -30,26 +28,18 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 		return nil, wire.ToStatus(err)
 	}
 	stack := source.GetStack()
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
 	jobID, err := o.ensureJob(ctx, stack)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	s, err := o.state.Commit(ctx, func(tx *store.Tx) error {
-		on := tx.Snapshot().Allows(feature.LevelSafeguards)
-		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), &skepv1.GitRecord{Hold: on, RollsBack: on, Protect: on})
+		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), &skepv1.GitRecord{Hold: true, RollsBack: true, Protect: true})
 		if err := o.change(r, proto.CloneOf(source), req.GetToken()); err != nil {
 			return err
 		}
 		r.ServiceId, r.Requester = jobID, ""
-		if err := setSafeguards(tx.Snapshot(), r, req.RollsBack, req.Protect); err != nil {
-			return err
-		}
-		if err := requireSafeguards(tx.Snapshot(), r, "profiles in deployments from git"); err == nil {
-			r.PlanRequest, r.Paused = r.GetPlanRequest()+1, r.GetPaused() || req.GetPause()
-		} else if len(source.GetProfiles()) > 0 {
-			return err
-		}
+		setSafeguards(r, req.RollsBack, req.Protect)
+		r.PlanRequest, r.Paused = r.GetPlanRequest()+1, r.GetPaused() || req.GetPause()
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})
 	if err != nil {
@@ -120,9 +110,6 @@ func publicKey(r *skepv1.GitRecord) string {
 func (o *Server) ensureJob(ctx context.Context, stack string) (string, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
-		return "", err
-	}
-	if err := featurelevel.Require(s, feature.LevelReleases, "deployments from git"); err != nil {
 		return "", err
 	}
 	job := s.Service(gitsource.Records().Get(s, stack).GetServiceId())

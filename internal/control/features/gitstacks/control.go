@@ -1,13 +1,10 @@
 package gitstacks
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -18,8 +15,6 @@ import (
 // safeguards, for a stack in the caller's scope.
 func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
 	stack := req.GetStack()
-	level, _ := feature.SettingLevel(req)
-	featurelevel.Await(ctx, o.state.Unscoped(), level)
 	s, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		visible, err := scope.View(ctx, tx.Snapshot())
 		if err != nil {
@@ -36,7 +31,7 @@ func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) 
 		if err := control(tx.Snapshot(), r, req); err != nil {
 			return err
 		}
-		if r.GetSync() != syncs && tx.Snapshot().Allows(feature.LevelSafeguards) {
+		if r.GetSync() != syncs {
 			r.Requester = wire.PrincipalOf(ctx).GetWho()
 		}
 		return gitsource.Records().Put(tx, o.random, stack, r)
@@ -56,21 +51,22 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 		return model.Invalidf("stack %s: an action, a plan, applying the variables, hold and the other settings each need their own request",
 			req.GetStack())
 	case req.GetDismissLeft():
-		gitsource.DismissLeft(s, r)
-		return featurelevel.Require(s, feature.LevelRecovery, "dismissing the services that are not in the files")
+		gitsource.DismissLeft(r)
+		return nil
 	case req.GetApplyVariables():
-		return cmp.Or(requireSafeguards(s, r, "deployments of the running commit"), gitsource.RequestApply(s, r))
+		return gitsource.RequestApply(s, r)
 	case req.RollsBack != nil || req.Protect != nil:
-		return setSafeguards(s, r, req.RollsBack, req.Protect)
+		setSafeguards(r, req.RollsBack, req.Protect)
+		return nil
 	case req.GetPlan():
 		r.PlanRequest++
-		return requireSafeguards(s, r, "plans of commits")
+		return nil
 	case req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED:
 		r.Hold = req.GetHold() == skepv1.ControlGitRequest_HOLD_ON
 		if !r.GetHold() && r.GetStatus().GetState() == skepv1.GitStatus_HELD {
 			r.Sync++
 		}
-		return requireSafeguards(s, r, "held commits")
+		return nil
 	case action == skepv1.ControlGitRequest_PAUSE, action == skepv1.ControlGitRequest_RESUME:
 		r.Paused = action == skepv1.ControlGitRequest_PAUSE
 		return nil
@@ -82,11 +78,6 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 	}
 	if req.GetSkipBackup() {
 		r.SkipBackupSync = r.GetSync()
-		const what = "skipping the backup"
-		err := cmp.Or(featurelevel.Require(s, feature.LevelRecovery, what), gitsource.CheckJobSupports(s, r, feature.LevelRecovery, what))
-		if err != nil {
-			return err
-		}
 	}
 	if req.GetAccept() {
 		return gitsource.Accept(r, req.GetHeldCommit())
@@ -109,23 +100,11 @@ func countRequests(req *skepv1.ControlGitRequest) (n int) {
 }
 
 // setSafeguards changes the settings of a record that are not nil.
-func setSafeguards(s *store.Snapshot, r *skepv1.GitRecord, rollsBack, protect *bool) error {
+func setSafeguards(r *skepv1.GitRecord, rollsBack, protect *bool) {
 	if protect != nil {
 		r.Protect = *protect
 	}
 	if rollsBack != nil {
 		r.RollsBack = *rollsBack
 	}
-	switch {
-	case rollsBack != nil && *rollsBack: // an older job does not name its commits in the summaries
-		return requireSafeguards(s, r, "rollbacks of failed commits")
-	case protect != nil && *protect:
-		return featurelevel.Require(s, feature.LevelSafeguards, "protected git connections")
-	}
-	return nil
-}
-
-// requireSafeguards fails if a manager, or the node of a record's job, is too old for a feature of version 1.1.
-func requireSafeguards(s *store.Snapshot, r *skepv1.GitRecord, what string) error {
-	return cmp.Or(featurelevel.Require(s, feature.LevelSafeguards, what), gitsource.CheckJobLevel(s, r, what))
 }

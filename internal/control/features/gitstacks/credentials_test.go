@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -39,7 +38,6 @@ type swarm struct {
 func newSwarm(t *testing.T, url string) swarm {
 	t.Helper()
 	s := swarm{T: t, state: fixture.NewState(t, fixture.Cluster())}
-	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}, Random: rand.Reader})
 	s.git = gitstacks.New(s.state, s.ops, rand.Reader)
 	s.write(func(tx *store.Tx) error {

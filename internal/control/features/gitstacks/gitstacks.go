@@ -46,7 +46,7 @@ func describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	info := gitsource.Describe(s, r)
 	info.PublicKey = publicKey(r)
 	if status := info.GetStatus(); status != nil {
-		status.Output = gitsource.Details(status) // where clients of 1.0.0 expect the warnings
+		status.Output = gitsource.Details(status) // the output includes the warnings
 	}
 	return info
 }
@@ -117,7 +117,6 @@ func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*
 				status.DeployedMessage = gitsource.CurrentMessage(tx.Snapshot(), req.GetStack())
 			}
 		}
-		gitsource.MigrateLeft(tx.Snapshot(), r)
 		r.Status = status
 		gitsource.ExpireAcceptance(r)
 		gitsource.ExpireApply(r)

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -21,11 +19,8 @@ import (
 // SetGitHook replaces or removes the webhook of a stack.
 func (o *Server) SetGitHook(ctx context.Context, req *skepv1.SetGitHookRequest) (*skepv1.SetGitHookResponse, error) {
 	stack, resp := req.GetStack(), new(skepv1.SetGitHookResponse)
-	if req.GetDigest() != "" {
-		if !gitsource.IsHookDigest(req.GetDigest()) {
-			return nil, wire.ToStatus(model.Invalidf("the digest of a webhook must be a SHA-256 sum in lowercase hexadecimal"))
-		}
-		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
+	if req.GetDigest() != "" && !gitsource.IsHookDigest(req.GetDigest()) {
+		return nil, wire.ToStatus(model.Invalidf("the digest of a webhook must be a SHA-256 sum in lowercase hexadecimal"))
 	}
 	err := o.state.Update(ctx, func(tx *store.Tx) (err error) {
 		r := gitsource.Records().Get(tx.Snapshot(), stack)
@@ -48,9 +43,6 @@ func (o *Server) SetGitHook(ctx context.Context, req *skepv1.SetGitHookRequest) 
 
 // describeHook says where a new webhook of a record would be served, or why it cannot be.
 func describeHook(s *store.Snapshot, r *skepv1.GitRecord) (*skepv1.SetGitHookResponse, error) {
-	if err := requireSafeguards(s, r, "webhooks"); err != nil {
-		return nil, err
-	}
 	settings, stack := routes.Settings().Get(s), r.GetSource().GetStack()
 	host, isServed := routes.ServedUI(settings)
 	if !isServed {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/gitstacks"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -21,7 +20,6 @@ func TestHook(t *testing.T) { synctest.Test(t, testHook) }
 
 func testHook(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	update := func(change func(tx *store.Tx) error) {
 		t.Helper()
 		if _, err := state.Update(t.Context(), change); err != nil {

@@ -22,9 +22,7 @@ func (o *Server) RotateGit(ctx context.Context, req *skepv1.RotateGitRequest) (*
 		if err := o.replaceCredential(r, req.GetToken()); err != nil {
 			return err
 		}
-		if requireSafeguards(tx.Snapshot(), r, "plans of commits") == nil { // an older job gets it with its next check
-			r.PlanRequest++
-		}
+		r.PlanRequest++
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})
 	if err != nil {

@@ -88,7 +88,7 @@ func (o *Server) ask(ctx context.Context, nodes []*api.Node, paths []string) []*
 	replies := make([]*skepv1.VolumeReply, len(nodes))
 	var group sync.WaitGroup
 	for i, n := range nodes {
-		if o.call == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN || feature.LevelOf(n.GetDescription()) < feature.LevelProjects {
+		if o.call == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN || !feature.Supported(n.GetDescription()) {
 			continue
 		}
 		group.Go(func() {

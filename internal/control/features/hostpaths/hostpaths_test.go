@@ -25,13 +25,13 @@ func request(paths ...string) *skepv1.FindHostPathsRequest {
 func TestNodesThatCannotAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := func(name, level string) *api.Node {
-			n := fixture.SkepNode(name, api.NodeRole_WORKER, "0.26.0", level)
+			n := fixture.SkepNode(name, api.NodeRole_WORKER, "1.2.0", level)
 			n.Description.Hostname = name
 			return n
 		}
-		down := node("down", "16")
+		down := node("down", "22")
 		down.Status.State = api.NodeStatus_DOWN
-		state := fixture.NewState(t, node("new", "16"), node("slow", "16"), node("old", "15"), node("docker", ""), down)
+		state := fixture.NewState(t, node("new", "22"), node("slow", "22"), node("old", "21"), node("docker", ""), down)
 		got, err := hostpaths.New(state, func(ctx context.Context, id string, _ *skepv1.VolumeCall) (*skepv1.VolumeReply, error) {
 			if id == "slow" {
 				<-ctx.Done()

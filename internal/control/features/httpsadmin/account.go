@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -25,7 +23,6 @@ func (h *Server) RenewAccount(ctx context.Context, req *skepv1.RenewAccountReque
 	if req.GetReplace() {
 		change = skepv1.HTTPSKeys_CHANGE_REPLACE
 	}
-	featurelevel.Await(ctx, h.state.Unscoped(), feature.LevelRoutes)
 	if err := h.state.Update(ctx, func(tx *store.Tx) error { return h.changeKey(tx, change) }); err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -49,9 +46,6 @@ func (h *Server) RenewAccount(ctx context.Context, req *skepv1.RenewAccountReque
 // changeKey asks the leader for a change. A key that no authority has seen is replaced at once.
 func (h *Server) changeKey(tx *store.Tx, change skepv1.HTTPSKeys_Change) error {
 	s := tx.Snapshot()
-	if err := featurelevel.Require(s, feature.LevelRoutes, "changes of the ACME account"); err != nil {
-		return err
-	}
 	if !routes.Settings().Get(s).GetEnabled() {
 		return errDisabled()
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
@@ -25,7 +24,6 @@ func TestScopedUser(t *testing.T) { synctest.Test(t, testScopedUser) } // a requ
 
 func testScopedUser(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelHTTPS)
 	h := New(state, rand.Reader)
 	_, err := h.RenewCertificates(anna, &skepv1.RenewCertificatesRequest{All: true})
 	wantError(t, err, codes.FailedPrecondition, "HTTPS is not enabled")

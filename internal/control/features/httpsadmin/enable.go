@@ -12,12 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -48,19 +46,10 @@ func New(all replica.State, random io.Reader) *Server {
 
 // EnableHTTPS enables the router and changes the settings that the request has.
 func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest) (*skepv1.EnableHTTPSResponse, error) {
-	featurelevel.Await(ctx, h.state.Unscoped(), feature.LevelRoutes)
 	var newPorts []uint32
 	var replaced int
 	s, err := h.state.Commit(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, feature.LevelHTTPS, "the HTTPS router"); err != nil {
-			return err
-		}
-		if level, field := feature.SettingLevel(req); level > feature.LevelBase {
-			if err := featurelevel.Require(s, level, "the setting "+string(field.Name())); err != nil {
-				return err
-			}
-		}
 		before, keysBefore := routes.Settings().Get(s), certs.Keys().Get(s)
 		settings, keys := proto.CloneOf(before), proto.CloneOf(keysBefore)
 		if settings == nil {
@@ -75,9 +64,7 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 		if err := apply(settings, keys, req); err != nil {
 			return err
 		}
-		if s.Allows(feature.LevelRoutes) {
-			applyDefaults(before, settings, req)
-		}
+		applyDefaults(before, settings, req)
 		if err := cmp.Or(check(s, before, settings), h.followExternalAccount(s, before.GetAcme(), settings.GetAcme(), keys)); err != nil {
 			return err
 		}
@@ -204,7 +191,7 @@ func describe(s *store.Snapshot) *skepv1.EnableHTTPSResponse {
 		}
 	}
 	if len(unable) > 0 {
-		resp.Warnings = append(resp.Warnings, fmt.Sprintf("these nodes cannot route, because they run Docker Engine or an older Skep, "+
+		resp.Warnings = append(resp.Warnings, fmt.Sprintf("these nodes cannot route, because they run Docker Engine "+
 			"or lack the program skep-router: %s; do not point DNS records at them", health.FewOf(unable)))
 	} else if resp.GetRoutingNodes() == 0 {
 		resp.Warnings = append(resp.Warnings, "no node matches the constraints, so none routes: label a node, or change --constraint")

@@ -18,7 +18,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -35,7 +34,6 @@ func list(values ...string) *skepv1.EnableHTTPSRequest_Values {
 func newServer(t *testing.T, objects ...model.Object) (*Server, *ops.Ops, *replica.Memory) {
 	t.Helper()
 	o, state := fixture.NewOps(t, nil, append(objects, fixture.Cluster(), fixture.Overlay("net", "net"))...)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	return New(state, rand.Reader), o, state
 }
 
@@ -177,7 +175,7 @@ func TestLargeSwarmNeedsConstraint(t *testing.T) {
 	wantError(t, err, codes.FailedPrecondition, "33 nodes")
 }
 
-func TestUpgradeKeepsFormerDefaults(t *testing.T) {
+func TestTrustedHeadersAndErrors(t *testing.T) {
 	h, _, state := newServer(t)
 	enable(t, h, new(request))
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
@@ -189,7 +187,7 @@ func TestUpgradeKeepsFormerDefaults(t *testing.T) {
 		req  *request
 		want string
 	}{
-		{&request{TrustedProxies: list("10.0.0.2")}, "[] "},
+		{&request{TrustedProxies: list("10.0.0.2")}, "[] fail"},
 		{&request{TrustedHeaders: list("X-Forwarded-Host"), OnErrors: new("ignore")}, "[x-forwarded-host x-forwarded-proto] ignore"},
 		{&request{TrustedHeaders: list("all")}, "[] ignore"},
 		{&request{TrustedHeaders: list(), OnErrors: new("")}, "[x-forwarded-proto] fail"},

@@ -108,12 +108,9 @@ func applyHeaders(s *skepv1.HTTPSSettings, names *skepv1.EnableHTTPSRequest_Valu
 	return nil
 }
 
-// applyDefaults sets the defaults that differ from the behaviour of earlier versions. They apply when a setting is first
-// used, so that an upgrade changes nothing.
+// applyDefaults completes the settings that a request has left open.
 func applyDefaults(before, s *skepv1.HTTPSSettings, req *skepv1.EnableHTTPSRequest) {
-	if s.GetOnErrors() == "" && (before == nil || req.OnErrors != nil) {
-		s.OnErrors = routes.FailOnErrors
-	}
+	s.OnErrors = cmp.Or(s.GetOnErrors(), routes.FailOnErrors)
 	if len(s.GetTrustedProxies()) == 0 {
 		s.TrustedHeaders = nil
 	} else if len(before.GetTrustedProxies()) == 0 && req.GetTrustedHeaders() == nil {

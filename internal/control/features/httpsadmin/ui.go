@@ -9,9 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/hostname"
@@ -45,9 +43,6 @@ func (h *Server) serveUI(ctx context.Context, req *skepv1.ServeUIRequest) (*skep
 	ui, err := parseUI(req.GetUi())
 	if err != nil {
 		return nil, err
-	}
-	if ui != nil {
-		featurelevel.Await(ctx, h.state.Unscoped(), feature.LevelSafeguards)
 	}
 	var warnings []string
 	s, err := h.state.Commit(ctx, func(tx *store.Tx) (err error) {
@@ -158,9 +153,6 @@ func hookWarnings(s *store.Snapshot, host string) []string {
 
 // checkUI returns why the managers cannot serve the web UI at a name, or nil.
 func checkUI(s *store.Snapshot, host string, now time.Time) error {
-	if err := featurelevel.Require(s, feature.LevelSafeguards, "serving the web UI at a name"); err != nil {
-		return err
-	}
 	settings := routes.Settings().Get(s)
 	switch {
 	case !settings.GetEnabled():

@@ -11,11 +11,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -132,9 +130,6 @@ func (o *Server) edit(
 		if !applies(service.GetSpec()) {
 			return notScheduled(service)
 		}
-		if err := featurelevel.Require(s, feature.LevelWorkloads, "scheduled jobs"); err != nil {
-			return err
-		}
 		r := cmp.Or(runs.Find(s, id), new(skepv1.JobRecord))
 		if err := change(service, r); err != nil {
 			return err
@@ -146,7 +141,6 @@ func (o *Server) edit(
 
 // RunCommand creates a one-off command. It passes admission like any other new service of the caller.
 func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) (*skepv1.StartRunResponse, error) {
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelWorkloads)
 	id, err := model.NewID(o.random)
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -156,9 +150,6 @@ func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) 
 		s := tx.Snapshot()
 		service, err := txn.Lookup[*api.Service](s, model.Services, req.GetServiceId())
 		if err != nil {
-			return err
-		}
-		if err := featurelevel.Require(s, feature.LevelWorkloads, "one-off commands"); err != nil {
 			return err
 		}
 		if job.Spec, err = runs.CommandSpec(s, service, req, id[len(id)-5:]); err != nil {

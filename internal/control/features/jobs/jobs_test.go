@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -20,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 func write(t *testing.T, state *replica.Memory, fn func(*store.Tx) error) {
@@ -47,9 +46,8 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "{{.Service.Name}}-{{ .Task.Slot }}", Target: "/data"}}
 		}))
 	state := fixture.NewState(t, fixture.Cluster(), db)
-	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	write(t, state, func(tx *store.Tx) error {
-		return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "shop_db", Slot: 2, Current: &skepv1.VolumeCopy{NodeId: "n7"}})
+		return oldslots.Put(tx, &skepv1.SlotVolumes{Service: "shop_db", Slot: 2, Current: &skepv1.VolumeCopy{NodeId: "n7"}})
 	})
 	resp, err := New(state, rand.Reader).RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "db", Command: []string{"dump"}})
 	if err != nil {
@@ -59,7 +57,7 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 	c := spec.GetTask().GetContainer()
 	got := fmt.Sprintln(c.GetCommand(), c.GetArgs(), c.GetHostname() == "", c.GetHealthcheck().GetTest(), c.GetMounts()[0].GetSource(),
 		spec.GetTask().GetPlacement().GetConstraints(), len(spec.GetEndpoint().GetPorts()), spec.GetAnnotations().GetLabels())
-	want := "[entry] [dump] true [NONE] shop_db-2 [node.id==n7] 0 " +
+	want := "[entry] [dump] true [NONE] shop_db-2 [] 0 " +
 		"map[com.docker.stack.namespace:shop " + netspec.EgressLabel + ":none skep.run:shop_db]\n"
 	if got != want {
 		t.Errorf("got  %swant %s", got, want)
@@ -72,7 +70,6 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 func TestCommandOfFencedService(t *testing.T) {
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("db", "db", fixture.WithLabel(volumespec.FenceLabel, "true")),
 		fixture.Task("t1", "db", 1, api.TaskState_SHUTDOWN, api.TaskState_RUNNING))
-	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	run := func() error {
 		_, err := New(state, rand.Reader).RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "db", Command: []string{"dump"}})
 		return err
@@ -89,7 +86,6 @@ func TestCommandOfFencedService(t *testing.T) {
 // a restored backup continues none.
 func TestUpdateDuringRun(t *testing.T) {
 	control, state := fixture.NewOps(t, nil, fixture.Cluster())
-	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	spec := fixture.Spec("report", fixture.WithLabel(workload.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
 		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 	})
@@ -130,7 +126,6 @@ func TestUpdateDuringRun(t *testing.T) {
 // TestCancelRun cancels a one-off command as users who are limited to one stack each.
 func TestCancelRun(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	server := New(state, rand.Reader)
 	command, err := server.RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "s1", Command: []string{"dump"}})
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -42,7 +41,7 @@ func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPol
 	}
 	var closing, opening []*api.Network
 	result, err := p.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelPolicies, What: "network policies",
+		Request: req,
 		Change: func(s *store.Snapshot, whole *skepv1.SwarmPolicy) (err error) {
 			if closing, err = selected(s, req, req.GetClose(), req.GetCloseAll()); err != nil {
 				return err
@@ -212,8 +211,7 @@ func CheckEnforced(tx *store.Tx) error {
 		return nil
 	}
 	return model.Errorf(model.Precondition,
-		"no node that takes tasks enforces network policies, so no task of these services could run: upgrade the nodes to Skep %s first",
-		feature.SinceVersion(feature.LevelPolicies))
+		"no node that takes tasks enforces network policies, so no task of these services could run: add a node that runs Skep")
 }
 
 // Consequences describes what a change of network policies does to running services: which connections it cuts off, and

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -165,7 +166,7 @@ func leaving(s *store.Snapshot) []string {
 			}
 		}
 		if len(services) > 0 {
-			why := "an older version of Skep"
+			why := "Skep " + feature.VersionOf(n)
 			if model.Foreign(n.GetDescription()) {
 				why = "Docker Engine"
 			}

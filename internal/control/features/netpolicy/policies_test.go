@@ -65,9 +65,6 @@ func TestCloseNetworks(t *testing.T) {
 		}
 		return resp
 	}
-	_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know network policies: …")
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 
 	dry := ask(&skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}, DryRun: true})
 	var got []string
@@ -94,7 +91,7 @@ func TestCloseNetworks(t *testing.T) {
 	if diff := cmp.Diff([]string{"back"}, state.View().ClosedNetworks()); diff != "" {
 		t.Errorf("closed (-want +got):\n%s", diff)
 	}
-	_, err = p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"nothing"}})
+	_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"nothing"}})
 	fixture.WantStatus(t, err, codes.NotFound, "network nothing not found")
 
 	ask(&skepv1.ChangeNetPoliciesRequest{CloseAll: true})
@@ -128,9 +125,6 @@ func TestLabels(t *testing.T) {
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("new", edits...)})
 		return err
 	}
-	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web")), codes.FailedPrecondition,
-		"not all managers of the swarm know the label skep.reach: …")
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web:htp")), codes.InvalidArgument,
 		`service new: label skep.reach: port "htp" is not …`)
 	fixture.WantStatus(t, create(fixture.WithLabel(netspec.EgressLabel, "nowhere")), codes.InvalidArgument,
@@ -146,7 +140,6 @@ func TestLabels(t *testing.T) {
 // TestEgressRules: an administrator's rule for a stack, and its end.
 func TestEgressRules(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	set := func(stack, rule string) error {
 		_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{{Stack: stack, Rule: rule}}})
 		return err
@@ -185,7 +178,6 @@ func TestEgressRules(t *testing.T) {
 // A user with the scope shop may create Shop_web, so the rules of shop must apply to it.
 func TestEgressRulesIgnoreCase(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	set := func(stack, rule string) {
 		t.Helper()
 		_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{{Stack: stack, Rule: rule}}})
@@ -230,7 +222,6 @@ func explains(t *testing.T, p *netpolicy.Server, question, want string) {
 // TestExplainReach answers who may reach whom, in open and in closed networks.
 func TestExplainReach(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	explains(t, p, "shop_worker shop_db:5432", "yes: network shop_default is open: all services in it reach each other")
 	if _, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}}); err != nil {
 		t.Fatal(err)

@@ -12,12 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -53,20 +50,13 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		return nil, wire.ToStatus(err)
 	}
 	t.Stacks = slices.Compact(slices.Sorted(slices.Values(stackname.Keys(t.GetStacks()))))
-	featurelevel.Await(ctx, o.state.Unscoped(), notify.FormatLevel(t.GetFormat()))
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, feature.LevelWorkloads, "notifications"); err != nil {
-			return err
-		}
-		if err := featurelevel.Require(s, notify.FormatLevel(t.GetFormat()), "the format "+t.GetFormat()); err != nil {
-			return err
-		}
 		if notify.Records().Resource(s, t.GetName()) != nil {
 			return model.Errorf(model.Exists, "notification target %s already exists: replace its URL or key with "+
 				"`skep notify rotate %[1]s`, or remove it first (skep notify rm %[1]s)", t.GetName())
 		}
-		if t.Deployments == nil && deployments.HasSummaries(s) && t.GetUrl() != "" {
+		if t.Deployments == nil && t.GetUrl() != "" {
 			t.Deployments = new(true)
 		}
 		past := slices.Concat(notify.Events(s), notify.Outages(s, tx.Now()), notify.MemoryKills(s, tx.Now()))
@@ -83,13 +73,10 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 
 // UpdateTarget changes whether a target gets the verdicts of deployments. Earlier ones are not announced.
 func (o *Server) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetRequest) (*skepv1.UpdateTargetResponse, error) {
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		r := notify.Records().Get(s, req.GetName())
-		switch err := featurelevel.Require(s, feature.LevelSafeguards, "notifications of deployments"); {
-		case err != nil:
-			return err
+		switch {
 		case r == nil:
 			return notFound(req.GetName())
 		case r.GetTarget().GetUrl() == "":
@@ -158,12 +145,8 @@ func (o *Server) RemoveTarget(ctx context.Context, req *skepv1.RemoveTargetReque
 
 // DismissNote ends the note about a swarm that has no target.
 func (o *Server) DismissNote(ctx context.Context, _ *skepv1.DismissNoteRequest) (*skepv1.NotifySettings, error) {
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelRecovery)
 	settings := &skepv1.NotifySettings{Dismissed: true}
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelRecovery, "dismissing the note about notifications"); err != nil {
-			return err
-		}
 		return notify.Settings().Put(tx, o.random, settings)
 	})
 	if err != nil {

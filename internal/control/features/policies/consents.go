@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -66,7 +65,7 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 		return nil, wire.ToStatus(model.Invalidf("a permission is for team %s or for stack %s: name only one", req.GetTeam(), req.GetStack()))
 	}
 	result, err := c.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelClients, What: "consents",
+		Request: req,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			for _, name := range req.GetAllow() {
 				allow(p, ruleOf(name), req)

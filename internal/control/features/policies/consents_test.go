@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -36,7 +35,6 @@ func change(t *testing.T, c *policies.Consents, allow, disallow []string) map[st
 func TestConsent(t *testing.T) {
 	state := fixture.NewState(t)
 	o := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)})
-	fixture.RaiseLevel(t, state, feature.LevelClients)
 	consents := policies.NewConsents(state, rand.Reader)
 	create := func(name string, edits ...func(*api.ServiceSpec)) error {
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec(name, edits...)})
@@ -86,8 +84,6 @@ func testConsentRefuses(t *testing.T) {
 	consents := policies.NewConsents(state, rand.Reader)
 	_, err := consents.ChangeConsents(t.Context(), &skepv1.ChangeConsentsRequest{Allow: []string{"everything"}})
 	fixture.WantStatus(t, err, codes.InvalidArgument, `there is no consent "everything": choose from privileged, devices, host-namespaces, plugins, builds`)
-	_, err = consents.ChangeConsents(t.Context(), &skepv1.ChangeConsentsRequest{Allow: []string{"devices"}})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know consents: …")
 }
 
 func TestOptionsOfServices(t *testing.T) {

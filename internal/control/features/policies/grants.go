@@ -7,7 +7,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -20,7 +19,7 @@ import (
 // ChangeStackGrants adds grants or revokes them.
 func (c *Consents) ChangeStackGrants(ctx context.Context, req *skepv1.ChangeStackGrantsRequest) (*skepv1.ListConsentsResponse, error) {
 	result, err := c.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelSafeguards, What: "grants for stacks",
+		Request: req,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			if len(req.GetGrants()) == 0 {
 				return model.Invalidf("no grant given")

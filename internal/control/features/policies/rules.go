@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -69,8 +68,8 @@ func visibleNames(s *store.Snapshot, visibility *scope.Visibility, names []strin
 // ChangePolicies sets and removes rules.
 func (p *Rules) ChangePolicies(ctx context.Context, req *skepv1.ChangePoliciesRequest) (*skepv1.ListPoliciesResponse, error) {
 	result, err := p.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelPolicies, What: "rules for services",
-		Change: func(_ *store.Snapshot, whole *skepv1.SwarmPolicy) error { return changeRules(whole, req) },
+		Request: req,
+		Change:  func(_ *store.Snapshot, whole *skepv1.SwarmPolicy) error { return changeRules(whole, req) },
 	})
 	if err != nil {
 		return nil, err

@@ -56,10 +56,6 @@ func TestPolicies(t *testing.T) {
 	}
 	rule := []*skepv1.RuleSetting{{Rule: "no-floating-tags", Except: []string{"monitoring"}}}
 
-	_, err := policies.ChangePolicies(t.Context(), &skepv1.ChangePoliciesRequest{Set: rule})
-	fixture.WantStatus(t, err, codes.FailedPrecondition,
-		"not all managers of the swarm know rules for services: upgrade host2 (of an unknown version) to Skep 0.5.0 first")
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	if got := ruled(t, change(&skepv1.ChangePoliciesRequest{Set: rule, DryRun: true}),
 		"no-floating-tags"); got != "enforce, old: image nginx:latest" {
 		t.Errorf("tried: %s", got)
@@ -97,7 +93,6 @@ func TestPolicies(t *testing.T) {
 // TestPoliciesAndConsents says the same by either command.
 func TestPoliciesAndConsents(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	o := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)})
 	policies, consents := policies.NewRules(state, rand.Reader), policies.NewConsents(state, rand.Reader)
 	for i, step := range []struct {
@@ -147,7 +142,6 @@ func TestPoliciesAndConsents(t *testing.T) {
 // TestPolicyFile sets exactly what a file says, and leaves the consents alone that it does not name.
 func TestPolicyFile(t *testing.T) {
 	_, state := fixture.NewOps(t, nil)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	policies := policies.NewRules(state, rand.Reader)
 	for _, req := range []*skepv1.ChangePoliciesRequest{
 		{Set: []*skepv1.RuleSetting{{Rule: "no-low-ports"}, {Rule: "limits-required"}}, Remove: []string{"no-devices"}},

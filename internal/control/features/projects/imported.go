@@ -6,9 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imported"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -37,7 +35,6 @@ func (o *Server) SetImportedProject(ctx context.Context, req *skepv1.ImportedPro
 	if err := checkImported(req); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelRecovery)
 	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		if err := scope.CheckStack(ctx, tx.Snapshot(), req.GetStack()); err != nil {
 			return err
@@ -47,9 +44,6 @@ func (o *Server) SetImportedProject(ctx context.Context, req *skepv1.ImportedPro
 				return tx.Remove(model.Resources, stored.GetId())
 			}
 			return nil
-		}
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelRecovery, "records of imported projects"); err != nil {
-			return err
 		}
 		if err := imported.Records().Put(tx, o.random, req.GetStack(), req); err != nil {
 			return err

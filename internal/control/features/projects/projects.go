@@ -11,11 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/projectvolumes"
@@ -59,7 +57,6 @@ func (o *Server) SetProjectVolumes(ctx context.Context, req *skepv1.ProjectVolum
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
 	_, err = o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		if err := admit(ctx, tx.Snapshot(), req.GetStack(), names); err != nil {
 			return err
@@ -108,10 +105,7 @@ func admit(ctx context.Context, whole *store.Snapshot, stack string, names []str
 	if err := scope.CheckStack(ctx, whole, stack); err != nil {
 		return err
 	}
-	if err := scope.CheckVolumes(ctx, whole, names); err != nil {
-		return err
-	}
-	return featurelevel.Require(whole, feature.LevelSafeguards, "records of project volumes")
+	return scope.CheckVolumes(ctx, whole, names)
 }
 
 // forgetUnused removes the records of a stack's volumes that were never created, except those to keep.

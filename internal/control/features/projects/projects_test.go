@@ -10,14 +10,12 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/projects"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // An operator of shop can name any number of stacks that begin with shop_.
 func TestRecordsOfATeamAreBounded(t *testing.T) {
 	_, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 	set := func(user, stack string) error {
 		files := []*skepv1.ProjectFile{{Path: strings.Repeat("x", 1000<<10)}}
 		_, err := projects.New(state, rand.Reader).SetProjectVolumes(fixture.As(t.Context(), user), &skepv1.ProjectVolumeList{

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -63,8 +62,8 @@ func limitInfo(s *store.Snapshot, q limits.Quota) *skepv1.LimitInfo {
 // SetLimit changes the limits of a stack or the budget of a team. With DryRun it only reports their effect.
 func (o *Server) SetLimit(ctx context.Context, req *skepv1.SetLimitRequest) (*skepv1.LimitInfo, error) {
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelPolicies, What: "limits of stacks",
-		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
+		Request: req,
+		Change:  func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
 	})
 	if err != nil {
 		return nil, err
@@ -126,7 +125,7 @@ func changed(old *skepv1.Amounts, req *skepv1.SetLimitRequest) (*skepv1.Amounts,
 // RemoveLimit lifts the limits of a stack.
 func (o *Server) RemoveLimit(ctx context.Context, req *skepv1.RemoveLimitRequest) (*skepv1.RemoveLimitResponse, error) {
 	_, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelBase,
+		Request: req,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			return change(p, &skepv1.SetLimitRequest{Stack: req.GetStack(), Remove: true})
 		},

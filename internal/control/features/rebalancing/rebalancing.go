@@ -10,11 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -58,9 +56,6 @@ func (r *Server) Rebalance(ctx context.Context, req *skepv1.RebalanceRequest) (*
 		started = slices.DeleteFunc(slices.Clone(plan.Next), func(m moves.Move) bool {
 			return tx.Snapshot().Task(m.Task.GetId()).GetMeta().GetVersion().GetIndex() != m.Task.GetMeta().GetVersion().GetIndex()
 		})
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelWorkloads, "how to move tasks"); err != nil {
-			return err
-		}
 		return tx.Apply(moves.Requests(started))
 	})
 	if err != nil {

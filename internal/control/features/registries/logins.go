@@ -12,11 +12,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -49,17 +47,9 @@ func (o *Server) SetLogin(ctx context.Context, req *skepv1.SetLoginRequest) (*sk
 		return nil, wire.ToStatus(model.Invalidf("%q is not the name of a stack: it has letters, digits, - and _ only, "+
 			"and begins and ends with a letter or digit", l.GetStack()))
 	}
-	level, what := feature.LevelClients, "credentials of registries"
-	if l.GetStack() != "" {
-		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelPolicies)
-		level, what = feature.LevelPolicies, "credentials of stacks"
-	}
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		if tx.Snapshot().Cluster() == nil {
 			return model.ErrNoLeader
-		}
-		if err := featurelevel.Require(tx.Snapshot(), level, what); err != nil {
-			return err
 		}
 		return logins.Put(tx, o.random, l)
 	})

@@ -11,19 +11,14 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/registries"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestLogins(t *testing.T) {
-	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "3"),
-		fixture.SkepNode("2", api.NodeRole_MANAGER, "0.3.0", "2"))
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "1.3.0", "23"))
 	o := registries.New(state, rand.Reader)
 	bee := &skepv1.RegistryLogin{Registry: "registry.test", Username: "bee", Password: "honey"}
-	_, err := o.SetLogin(t.Context(), &skepv1.SetLoginRequest{Login: bee})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know …")
-	fixture.RaiseLevel(t, state, feature.LevelClients)
 	for _, wrong := range []*skepv1.RegistryLogin{
 		nil, {Registry: "https://registry.test", Username: "bee", Password: "honey"}, {Registry: "registry.test", Username: "bee"},
 	} {
@@ -47,9 +42,6 @@ func TestLogins(t *testing.T) {
 	if err != nil || found.GetLogin().GetPassword() != "honey" {
 		t.Errorf("%v, %v", found, err)
 	}
-	_, err = o.SetLogin(t.Context(),
-		&skepv1.SetLoginRequest{Login: &skepv1.RegistryLogin{Registry: "registry.test", Username: "bee", Password: "wax", Stack: "shop"}})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know credentials of stacks…")
 	if _, err := o.RemoveLogin(t.Context(), &skepv1.RemoveLoginRequest{Registry: "registry.test"}); err != nil {
 		t.Error(err)
 	}

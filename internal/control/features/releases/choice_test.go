@@ -1,19 +1,17 @@
 package releases_test
 
 import (
-	"crypto/rand"
 	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // TestNeedsChoice checks which waits for data the progress of a rollout leaves to a user.
@@ -40,9 +38,8 @@ func TestNeedsChoice(t *testing.T) {
 			reason.SetError(task.GetStatus(), "no suitable node", reason.New(reason.NoSuitableNode, reason.VolumeNodeRequired))
 			o, state := fixture.NewOps(t, fixture.Members{}, fixture.Cluster(), &api.Service{Id: "s1", Spec: spec}, task,
 				fixture.Node("up", api.NodeRole_WORKER, api.NodeStatus_READY), fixture.Node("down", api.NodeRole_WORKER, api.NodeStatus_DOWN))
-			fixture.RaiseLevel(t, state, feature.LevelStorage)
 			if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-				return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "shop_db", ServiceId: "s1", Slot: 1, Stay: true, Current: c.copy})
+				return oldslots.Put(tx, &skepv1.SlotVolumes{Service: "shop_db", ServiceId: "s1", Slot: 1, Stay: true, Current: c.copy})
 			}); err != nil {
 				t.Fatal(err)
 			}

@@ -13,11 +13,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -67,18 +65,9 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 			HasFailureAction: s.GetHasFailureAction(),
 		})
 	}
-	featurelevel.Await(ctx, d.state, feature.LevelEvents)
 	resp := new(skepv1.StartDeploymentResponse)
 	after, err := d.update(ctx, stack, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, feature.LevelEvents, "deployments that the leader runs"); err != nil {
-			return err
-		}
-		if req.GetOptions().GetMessage() != "" {
-			if err := featurelevel.Require(s, feature.LevelPipelines, "messages of deployments"); err != nil {
-				return err
-			}
-		}
 		if !deployments.HasRoom(s, stack) {
 			return model.Errorf(model.Precondition, "stack %s: the swarm already has %d running or failed deployments: "+
 				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, deployments.Max)
@@ -100,7 +89,7 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 				return nil
 			}
 		}
-		deployments.Stop(tx, old, deployments.Replaced)
+		deployments.Stop(old, deployments.Replaced)
 		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
 			return err
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/notify"
@@ -27,7 +26,6 @@ import (
 // today.
 func TestHistory(t *testing.T) {
 	o, state := fixture.NewOps(t, nil)
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	h := releases.NewHistory(o)
 	spec := fixture.Service("", "web").GetSpec()
 	spec.GetTask().GetContainer().Image = "app:1"
@@ -94,7 +92,6 @@ func TestHistory(t *testing.T) {
 func TestStackHistory(t *testing.T) {
 	state := fixture.NewState(t)
 	o := ops.New(ops.Config{State: state, Membership: fixture.Members{}})
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	h := releases.NewHistory(o)
 	by := func(who string) context.Context { return wire.WithPrincipal(t.Context(), &skepv1.Person{Who: who}) }
 	create := func(who, name, image string) {

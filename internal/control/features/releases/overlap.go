@@ -1,16 +1,13 @@
 package releases
 
 import (
-	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/overlap"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -62,11 +59,13 @@ func (t *stackTrial) noteOutage(step *skepv1.PlannedStep, updated *api.Service) 
 // noteDefaults shows that a service which is otherwise unchanged gets other defaults.
 func noteDefaults(step *skepv1.PlannedStep, old, spec *api.ServiceSpec) {
 	describe := func(a *api.Annotations) string {
-		release, stopsFirst := strings.CutSuffix(a.GetLabels()[workload.DefaultsLabel], workload.StopFirstSuffix)
-		if stopsFirst {
-			return release + " with order stop-first"
+		switch {
+		case !workload.HasDefaults(a):
+			return "Docker's"
+		case workload.LeavesOrderOpen(a):
+			return "Skep's"
 		}
-		return cmp.Or(release, releasedefaults.Base)
+		return "Skep's with order stop-first"
 	}
 	if was, is := describe(old.GetAnnotations()), describe(spec.GetAnnotations()); was != is {
 		step.Action, step.Changes = specdiff.PlanUpdate, []*skepv1.SettingChange{{What: "defaults", From: was, To: is}}

@@ -26,7 +26,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/limits"
@@ -97,8 +96,8 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	t.noteOverlaps(anonymous)
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
-		LeaderDeploys:  !rollback && req.GetStack() != "" && state.Allows(feature.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
-		RecordsMessage: state.Allows(feature.LevelPipelines),
+		LeaderDeploys:  !rollback && req.GetStack() != "" && deployments.HasRoom(state, req.GetStack()),
+		RecordsMessage: true,
 	}, nil
 }
 

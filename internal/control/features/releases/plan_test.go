@@ -123,7 +123,7 @@ refuse service shop_taken; service shop_taken already exists and does not belong
 	})
 	for _, want := range []string{
 		"keep network shop_default; the network stays as it is",
-		"refuse secret shop_key; not all managers of the swarm know how to change the content of secret shop_key",
+		"update secret shop_key; content version 1>version 2",
 		"keep service shop_web; not checked",
 	} {
 		if !strings.Contains(got, want) {
@@ -146,7 +146,7 @@ refuse service shop_taken; service shop_taken already exists and does not belong
 // TestPlanOfAllowedService: a plan said that no node would run a service which the swarm had allowed.
 func TestPlanOfAllowedService(t *testing.T) {
 	engine := &api.EngineDescription{
-		Labels:  map[string]string{feature.LevelLabel: "3", containeropt.OptionsLabel: "1"},
+		Labels:  map[string]string{feature.LevelLabel: "23", containeropt.OptionsLabel: "1"},
 		Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
 	}
 	state := fixture.NewState(t,
@@ -156,7 +156,6 @@ func TestPlanOfAllowedService(t *testing.T) {
 			Description: &api.NodeDescription{Hostname: "w1", Engine: engine},
 		},
 	)
-	fixture.RaiseLevel(t, state, feature.LevelClients)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		return tx.SetConsents(new(fixture.Zeros), []containeropt.Consent{containeropt.ConsentPrivileged})
 	}); err != nil {
@@ -206,7 +205,6 @@ func TestPlanWarnsOfLostData(t *testing.T) {
 		return spec
 	}
 	state := fixture.NewState(t, fixture.Cluster(), &api.Service{Id: "db", Spec: database("data", "true", 1)})
-	fixture.RaiseLevel(t, state, feature.LevelClients)
 	for want, spec := range map[string]*api.ServiceSpec{
 		"":                               database("data", "true", 1),
 		"loses the label skep.stay":      database("data", "false", 1),
@@ -264,7 +262,6 @@ func TestPlanWarnsOfMissingAuthServer(t *testing.T) {
 	}
 	web, login := routed("web", routes.AuthLabel, "login.test/check"), routed("login", routes.AuthServerLabel, "true")
 	state := fixture.NewState(t, fixture.Cluster())
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443})
 	}); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // takeRoutes takes the routes that the deployment moves from the services that are not in its files.
 func (t *stackTrial) takeRoutes() error {
-	if t.rollback || !gitsource.TakesRoutes(t.before, t.stack, wire.PrincipalOf(t.ctx).GetWho(), false) {
+	if t.rollback || !gitsource.TakesRoutes(t.stack, wire.PrincipalOf(t.ctx).GetWho(), false) {
 		return nil
 	}
 	var asked []map[string]string

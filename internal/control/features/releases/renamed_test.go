@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -81,7 +80,6 @@ func TestRenameWithAnotherImage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			operator, o, state := fixture.Teams(t)
-			fixture.RaiseLevel(t, state, feature.LevelNewest)
 			if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 				err := volumes.SetProtection(tx, rand.Reader, true)
 				for _, spec := range c.have {

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -39,7 +38,6 @@ type deployments struct {
 func newDeployments(t *testing.T) *deployments {
 	t.Helper()
 	r := &deployments{T: t, state: fixture.NewState(t, aSecret("s", "pw", "one", nil))}
-	fixture.RaiseLevel(t, r.state, feature.LevelSafety)
 	r.ops = ops.New(ops.Config{State: r.state, Membership: fixture.Members{}})
 	first := refersTo("", "shop_web", "s", "pw", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "v1" })).GetSpec()
 	first.Annotations = fixture.OfShop("shop_web")

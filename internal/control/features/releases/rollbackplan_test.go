@@ -16,13 +16,11 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	core "github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/notify"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -43,9 +41,7 @@ type shop struct {
 func newShop(t *testing.T) *shop {
 	t.Helper()
 	s := &shop{T: t, state: fixture.NewState(t), ctx: wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "uid=0"})}
-	fixture.RaiseLevel(t, s.state, feature.LevelRecovery)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}})
-	s.setDefaults(releasedefaults.Newest)
 	for _, name := range []string{"web", "worker", "migrate", "db"} {
 		spec := fixture.Spec("", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = imageOf(name, "1") }))
 		switch spec.Annotations = fixture.OfShop("shop_" + name); name {
@@ -93,10 +89,6 @@ func (s *shop) write(do func(*store.Tx) error) {
 	s.check(err)
 }
 
-func (s *shop) setDefaults(release string) {
-	s.write(func(tx *store.Tx) error { return releasedefaults.Set(tx, rand.Reader, release) })
-}
-
 func (s *shop) service(name string) *api.Service {
 	return s.state.View().Service(s.state.View().IDByName(model.Services, "shop_"+name))
 }
@@ -140,8 +132,6 @@ func (s *shop) play(commands string) (err error) {
 	for command := range strings.SplitSeq(commands, ";") {
 		s.check(err)
 		switch words := strings.Fields(command); words[0] {
-		case "old-defaults":
-			s.setDefaults(releasedefaults.Base)
 		case "rerun":
 			s.edit("migrate", func(spec *api.ServiceSpec) { spec.Annotations.Labels[workload.RollbackLabel] = "rerun" })
 		case "restart":
@@ -250,7 +240,6 @@ func TestRollbackPlan(t *testing.T) {
 		{"also if the command is repeated", "web=2 migrate=2; rollback shop 1; rollback shop 1", "1a 1a 2 1", ""},
 		{"and returns on request", "web=2 migrate=2; rollback shop --jobs", "1a 1a 1 1", ""},
 		{"or by its label", "web=2 migrate=2; rerun; rollback shop 1", "1a 1a 1 1", ""},
-		{"or without the defaults", "old-defaults; web=2 migrate=2; rollback shop", "1a 1a 1 1", ""},
 		{"or if it is named", "web=2 migrate=2; rollback shop_migrate", "2a 1a 1 1", ""},
 		{"only a failed migration", "web=2 migrate=2; migrate=3 !migrate; rollback shop", "2a 1a 3 1", "--jobs runs its earlier version"},
 
@@ -258,7 +247,6 @@ func TestRollbackPlan(t *testing.T) {
 		{"also if the command is repeated", "web=2 db=2; rollback shop 1; rollback shop 1", "1a 1a 1 2", ""},
 		{"unless it has failed", "web=2 db=2 !db; rollback shop", "1a 1a 1 1", ""},
 		{"or nothing else returns", "db=2; rollback shop", "1a 1a 1 1", ""},
-		{"or without the defaults", "old-defaults; web=2 db=2; rollback shop", "1a 1a 1 1", ""},
 		{"or if it is named", "web=2 db=2; rollback shop; rollback shop_db 1", "1a 1a 1 1", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -304,7 +292,7 @@ func TestRollbackIsADeployment(t *testing.T) {
 	if events := notify.Events(s.state.View()); len(events) != 2 || !events[0].OfDeployment || !events[1].OfDeployment {
 		t.Errorf("beside its verdict, these are announced: %v", events)
 	}
-	s.check(s.play("old-defaults; rollback shop 2"))
+	s.check(s.play("rollback shop 2 --jobs"))
 	if got := core.StateText(core.SummaryOf(s.state.View(), "shop", "bad")); got != "deployed" {
 		t.Errorf("the deployment that has returned is %s", got)
 	}

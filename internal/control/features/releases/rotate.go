@@ -9,12 +9,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
@@ -61,7 +59,7 @@ func (r *Rotation) Rotate(ctx context.Context, req *skepv1.RotateSecretRequest) 
 		}
 		next := &api.Secret{Id: id, Spec: model.Clone(old.GetSpec())}
 		next.Spec.Data = slices.Clone(req.GetData())
-		versions.HistoryOf(tx.Snapshot(), old).Replace(old).Store(tx.Snapshot(), next)
+		versions.HistoryOf(tx.Snapshot(), old).Replace(old).Store(next)
 		done, err := versions.Secrets().Succeed(tx, old, next, func(id string) bool { return versions.InAnyUse(tx, id) })
 		if err != nil {
 			return err
@@ -98,7 +96,7 @@ func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretReque
 		})
 		back := model.Clone(tx.Snapshot().Secret(newest.GetId()))
 		back.Spec.Annotations.Name = name
-		versions.HistoryOf(tx.Snapshot(), now).Replace(now).Store(tx.Snapshot(), back)
+		versions.HistoryOf(tx.Snapshot(), now).Replace(now).Store(back)
 		if _, resp.FormerName, err = versions.Secrets().Revive(tx, now, newest, back.GetSpec().GetAnnotations()); err != nil {
 			return err
 		}
@@ -182,9 +180,6 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 // markSkipped marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports
 // whether the tasks keep running without the new value.
 func markSkipped(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
-	if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts, "rotations that skip a service"); skip && err != nil {
-		return false, err
-	}
 	for _, old := range slices.Collect(tx.Snapshot().TasksByService(service.GetId())) {
 		ids := secretspec.ListOf(old.GetAnnotations().GetLabels()[secretspec.SkippedLabel])
 		replaced := old.GetDesiredState() > api.TaskState_RUNNING && old.GetStatus().GetState() != api.TaskState_COMPLETE

@@ -11,11 +11,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/printable"
@@ -27,7 +25,7 @@ import (
 )
 
 const (
-	// verdictWait is how long a client of 1.1, which judges the rollouts itself, waits for the leader's verdict.
+	// verdictWait is how long a report waits for the leader's verdict.
 	verdictWait = 3 * time.Second
 	// logTimeout bounds the read of a log from another manager.
 	logTimeout = 5 * time.Second
@@ -77,9 +75,6 @@ func (d *Deployments) report(
 ) (summary *skepv1.DeploymentSummary, err error) {
 	person := wire.PrincipalOf(ctx)
 	_, err = d.update(ctx, req.GetStack(), func(tx *store.Tx) (err error) {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafeguards, "records of deployments"); err != nil {
-			return err
-		}
 		var commit *skepv1.GitCommit
 		connection, _ := gitsource.OfJob(tx.Snapshot(), req.GetStack(), person.GetTask()) // nil for any other caller
 		if connection != nil {
@@ -133,13 +128,10 @@ func (d *Deployments) ListDeployments(ctx context.Context, req *skepv1.ListDeplo
 	return resp, nil
 }
 
-// view returns the state in the caller's scope, unless the swarm keeps no summaries.
+// view returns the state in the caller's scope.
 func (d *Deployments) view(ctx context.Context) (*store.Snapshot, error) {
 	s, err := d.state.Read(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if err := featurelevel.Require(s, feature.LevelSafeguards, "records of deployments"); err != nil {
 		return nil, err
 	}
 	return scope.View(ctx, s)

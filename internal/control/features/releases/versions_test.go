@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
@@ -35,7 +34,7 @@ func inStack(name string) *api.Annotations {
 	return &api.Annotations{Name: name, Labels: map[string]string{stackname.Label: "s"}}
 }
 
-func newFileStack(t *testing.T, level feature.Level, more ...model.Object) *fileStack {
+func newFileStack(t *testing.T, more ...model.Object) *fileStack {
 	t.Helper()
 	web := refersTo("web", "s_web", "pw", "s_pw", fixture.WithContainer(func(c *api.ContainerSpec) {
 		c.Configs = []*api.ConfigReference{
@@ -48,7 +47,6 @@ func newFileStack(t *testing.T, level feature.Level, more ...model.Object) *file
 	}
 	state := fixture.NewState(t,
 		append(more, web, &api.Config{Id: "site", Spec: &api.ConfigSpec{Annotations: inStack("s_site"), Data: []byte("c0")}})...)
-	fixture.RaiseLevel(t, state, level)
 	return &fileStack{Ops: ops.New(ops.Config{State: state, Random: rand.Reader}), t: t, state: state}
 }
 
@@ -101,7 +99,7 @@ func (s *fileStack) deployConfig(data string) string {
 }
 
 func TestConfigFollowsItsFile(t *testing.T) {
-	s := newFileStack(t, feature.LevelHosts)
+	s := newFileStack(t)
 	first := s.deployConfig("c1")
 	if again := s.deployConfig("c1"); again != first || first == "site" {
 		t.Fatalf("the versions are site, %s and %s", first, again)
@@ -132,7 +130,7 @@ func TestConfigFollowsItsFile(t *testing.T) {
 }
 
 func TestDeploymentNeverUndoesRotation(t *testing.T) {
-	s := newFileStack(t, feature.LevelHosts)
+	s := newFileStack(t)
 	for i, step := range []struct{ do, data, want string }{
 		{"deploy", "two", "two"},
 		{"deploy", "one", "one"}, // no rotation replaced it
@@ -177,7 +175,7 @@ func TestSecretRotatedByOlderVersion(t *testing.T) {
 	current, former := inStack("s_pw"), inStack("s_pw.2")
 	current.Labels[secretspec.SecretVersionLabel] = "3"
 	former.Labels[secretspec.SecretVersionLabel], former.Labels[secretspec.FormerSecretLabel] = "2", "s_pw"
-	s := newFileStack(t, feature.LevelHosts, &api.Secret{Id: "pw", Spec: &api.SecretSpec{Annotations: current, Data: []byte("three")}},
+	s := newFileStack(t, &api.Secret{Id: "pw", Spec: &api.SecretSpec{Annotations: current, Data: []byte("three")}},
 		&api.Secret{Id: "old", Spec: &api.SecretSpec{Annotations: former, Data: []byte("two")}})
 	if err := s.deploySecret("one"); err == nil || !strings.Contains(err.Error(), "rotated before Skep 0.7.0") {
 		t.Errorf("an unknown value: %v", err)
@@ -187,13 +185,10 @@ func TestSecretRotatedByOlderVersion(t *testing.T) {
 			t.Errorf("%v: the value is %q, %v", step, s.secret().GetSpec().GetData(), err)
 		}
 	}
-	if err := newFileStack(t, feature.LevelSafety).deploySecret("new"); err == nil || !strings.Contains(err.Error(), "not all managers") {
-		t.Errorf("beside older managers: %v", err)
-	}
 }
 
 func TestRotationSparesService(t *testing.T) {
-	s := newFileStack(t, feature.LevelHosts)
+	s := newFileStack(t)
 	task := orch.NewTask(s.state.View().Service("web"), nil, 1, "", api.TaskState_RUNNING, "task", time.Now())
 	task.Status.State = api.TaskState_RUNNING
 	if _, err := s.state.Update(t.Context(), func(tx *store.Tx) error { return tx.Create(task) }); err != nil {

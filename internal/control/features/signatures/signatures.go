@@ -12,11 +12,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -65,7 +63,7 @@ func (o *Server) ChangeTrust(ctx context.Context, req *skepv1.ChangeTrustRequest
 		return nil, wire.ToStatus(model.Invalidf("a rule needs at least one public key"))
 	}
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelPolicies, What: "rules about signatures",
+		Request: req,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) (err error) {
 			p.Trust, err = changedRules(p.GetTrust(), pattern, req)
 			return err
@@ -136,9 +134,6 @@ func sameKey(has, meant *skepv1.TrustedKey) bool {
 // such records, so the write bypasses the user's scope.
 func (o *Server) KeepSignatures(ctx context.Context, req *skepv1.KeepSignaturesRequest) (*skepv1.KeepSignaturesResponse, error) {
 	_, err := o.editor.State.Unscoped().Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelPolicies, "signatures of images"); err != nil {
-			return err
-		}
 		return trust.Keep(tx, o.editor.Random, req.GetFound())
 	})
 	if err != nil {

@@ -65,9 +65,6 @@ func TestTrust(t *testing.T) {
 			&api.CreateServiceRequest{Spec: fixture.Spec(name, fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = image }))})
 		return err
 	}
-	_, err := change(&skepv1.ChangeTrustRequest{Keys: []*skepv1.TrustedKey{ours}})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know rules about signatures: upgrade hostold…")
-	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	fixture.WantStatus(t, create("old", image), codes.OK, "")
 
 	// A trial tells what would be refused, and changes nothing.

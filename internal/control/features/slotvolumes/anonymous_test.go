@@ -13,13 +13,11 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/core/anonymous"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestScopedUserDismissesAnonymousVolumes(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelSafety)
 	server := slotvolumes.New(state, rand.Reader, nil)
 	server.MeasureAnonymous = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume {
 		return []*skepv1.AnonymousVolume{{Path: "/cache", Files: 1}, {Path: "/unused"}}

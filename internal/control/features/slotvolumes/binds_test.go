@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,7 +19,6 @@ import (
 
 func TestScopedUserDecidesOnBindMounts(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	for name, want := range map[string]codes.Code{"shop_db": codes.OK, "blog_db": codes.NotFound} {
 		dir := "/srv/" + name
 		service := fixture.Service(name, name, fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(volumespec.HostDirsLabel, dir),

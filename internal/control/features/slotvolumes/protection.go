@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -24,17 +22,6 @@ func (o *Server) GetVolumeProtection(ctx context.Context, _ *skepv1.GetVolumePro
 func (o *Server) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeProtectionRequest) (*skepv1.VolumeProtection, error) {
 	var resp *skepv1.VolumeProtection
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelVolumes, "how to protect volumes by default"); err != nil {
-			return err
-		}
-		if req.WaitAfterNodeRemoval != nil {
-			if err := featurelevel.Require(tx.Snapshot(), feature.LevelHomes, "how to wait after a node is removed"); err != nil {
-				return err
-			}
-			if err := volumes.SetWaitAfterNodeRemoval(tx, o.random, req.GetWaitAfterNodeRemoval()); err != nil {
-				return err
-			}
-		}
 		err := volumes.SetProtection(tx, o.random, req.GetOn())
 		resp = protection(tx.Snapshot())
 		return err
@@ -46,8 +33,5 @@ func (o *Server) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeP
 }
 
 func protection(s *store.Snapshot) *skepv1.VolumeProtection {
-	settings := volumes.Settings(s)
-	return &skepv1.VolumeProtection{
-		On: settings.GetProtect(), WaitAfterNodeRemoval: settings.GetWaitAfterNodeRemoval(), Services: volumes.ProtectableServices(s),
-	}
+	return &skepv1.VolumeProtection{On: volumes.Settings(s).GetProtect(), WaitAfterNodeRemoval: true, Services: volumes.ProtectableServices(s)}
 }

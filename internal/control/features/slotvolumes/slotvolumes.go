@@ -10,11 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -47,9 +45,6 @@ func New(all replica.State, random io.Reader, unlock Unlocker) *Server {
 func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolumesRequest) (*skepv1.SlotVolumesResponse, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	if err := featurelevel.Require(s, feature.LevelSafety, "volume records"); err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	list := volumes.List(s, "")
@@ -103,9 +98,6 @@ func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 // change runs a command in a transaction of the calling user.
 func (o *Server) change(ctx context.Context, run func(volumeops.Command) (volumeops.Result, error)) (result volumeops.Result, _ error) {
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafety, "volume records"); err != nil {
-			return err
-		}
 		var err error
 		result, err = run(volumeops.Command{Tx: tx, Random: o.random, CheckOwner: func(names []string) error {
 			return scope.CheckVolumes(ctx, tx.Snapshot().Whole(), names)

@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -21,7 +20,6 @@ import (
 // A removed service of shop has used a volume whose stack now belongs to another team.
 func TestVolumeOfAnotherTeam(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	service := fixture.Service("s3", "shop_report", fixture.WithContainer(func(c *api.ContainerSpec) {
 		c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "blog_data", Target: "/data"}}
 	}))

@@ -7,11 +7,9 @@ import (
 	"io"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -77,17 +75,9 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 	if err := gitsource.CheckStack(stack); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	awaited, required, what := feature.LevelSafeguards, feature.LevelReleases, "stored variables"
-	if len(req.GetRestore()) > 0 {
-		awaited, required, what = feature.LevelRecovery, feature.LevelRecovery, "the previous values of variables"
-	}
-	featurelevel.Await(ctx, o.state.Unscoped(), awaited)
 	_, err = o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := scope.CheckStack(ctx, s, stack); err != nil {
-			return err
-		}
-		if err := featurelevel.Require(s, required, what); err != nil {
 			return err
 		}
 		author, err := authorOf(ctx, s)
@@ -100,9 +90,6 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 			return err
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:
 			return tx.Remove(model.Resources, variables.Records().Resource(s, stack).GetId())
-		}
-		if !s.Allows(feature.LevelRecovery) { // an older manager would drop them, or keep them beside other values
-			after.Previous = nil
 		}
 		return o.put(tx, after, len(req.GetSet()) > 0)
 	})
@@ -125,12 +112,12 @@ func (o *Server) put(tx *store.Tx, v *skepv1.StackVariables, mayGrow bool) error
 	return err
 }
 
-// authorOf describes the caller. It returns nil while a manager would drop authors.
-func authorOf(ctx context.Context, s *store.Snapshot) (author *variables.Author, _ error) {
+// authorOf describes the caller.
+func authorOf(ctx context.Context, s *store.Snapshot) (*variables.Author, error) {
 	who := wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)
-	if err == nil && s.Allows(feature.LevelSafeguards) {
-		author = &variables.Author{User: model.CallerName(who.GetWho()), Admin: access.Role == users.Admin}
+	if err != nil {
+		return nil, err
 	}
-	return author, err
+	return &variables.Author{User: model.CallerName(who.GetWho()), Admin: access.Role == users.Admin}, nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -19,7 +18,6 @@ import (
 // An operator of shop can name any number of stacks that begin with shop_.
 func TestVariablesOfATeamAreBounded(t *testing.T) {
 	_, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	server, large := stackvariables.New(state, rand.Reader), map[string]string{"A": strings.Repeat("x", 255<<10)}
 	change := func(user string, req *skepv1.SetVariablesRequest) error {
 		_, err := server.SetVariables(fixture.As(t.Context(), user), req)
@@ -37,10 +35,9 @@ func TestVariablesOfATeamAreBounded(t *testing.T) {
 	fixture.WantStatus(t, change("anna", next), codes.OK, "")
 }
 
-func TestPreviousValuesNeedTheirLevel(t *testing.T) {
+func TestPreviousValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, state := fixture.Teams(t)
-		fixture.RaiseLevel(t, state, feature.LevelSafeguards)
 		server := stackvariables.New(state, rand.Reader)
 		change := func(user string, req *skepv1.SetVariablesRequest) error {
 			req.Stack = "shop"
@@ -51,10 +48,7 @@ func TestPreviousValuesNeedTheirLevel(t *testing.T) {
 			fixture.WantStatus(t, change("anna", &skepv1.SetVariablesRequest{Set: map[string]string{"A": value}}), codes.OK, "")
 		}
 		restore := &skepv1.SetVariablesRequest{Restore: []string{"A"}}
-		set("1")
 		set("2")
-		fixture.WantStatus(t, change("anna", restore), codes.FailedPrecondition, "not all managers of the swarm know the previous values…")
-		fixture.RaiseLevel(t, state, feature.LevelRecovery)
 		fixture.WantStatus(t, change("anna", restore), codes.FailedPrecondition, "variable A of stack shop has no previous value…")
 		set("3")
 		if change("bert", restore) == nil {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -16,7 +15,7 @@ import (
 // ChangeGrants grants host names to a team or a stack, or revokes them.
 func (o *Server) ChangeGrants(ctx context.Context, req *skepv1.ChangeGrantsRequest) (*skepv1.PolicyPlan, error) {
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelHTTPS, What: "grants of host names",
+		Request: req,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			if len(req.GetHosts()) == 0 {
 				return model.Invalidf("no host name given")

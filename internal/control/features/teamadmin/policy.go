@@ -17,7 +17,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -56,7 +55,7 @@ func (o *Server) ApplyPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest
 	var admins []string
 	given := new(skepv1.SwarmPolicy)
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelTeams, What: "policy files",
+		Request: req,
 		Change: func(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			if admins = activeAdmins(s); req.GetPolicy() != nil {
 				given = model.Clone(req.GetPolicy())

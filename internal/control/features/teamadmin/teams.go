@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -26,7 +25,7 @@ import (
 // ChangeTeam creates, changes or removes a team.
 func (o *Server) ChangeTeam(ctx context.Context, req *skepv1.ChangeTeamRequest) (*skepv1.PolicyPlan, error) {
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: feature.LevelTeams, What: "teams",
+		Request: req,
 		Change: func(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			name := req.GetTeam().GetName()
 			team, add := users.TeamNamed(p, name), req.GetChange() == skepv1.ChangeTeamRequest_ADD

@@ -23,7 +23,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -34,10 +33,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/variables"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // swarm is fixture.Teams, in which anna has become a member of the team shop.
@@ -61,7 +60,6 @@ users:
 func newSwarm(t *testing.T, files ...string) swarm {
 	t.Helper()
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	s := swarm{teamadmin.New(state, rand.Reader), t, anna, o, state}
 	s.write(func(tx *store.Tx) error {
 		n := model.Clone(tx.Snapshot().Node("n1"))
@@ -258,7 +256,7 @@ func TestDataOfRemovedServiceStaysWithItsTeam(t *testing.T) {
 	t.Parallel()
 	s := newSwarm(t, twoTeams+"  - {name: carl, role: operator, stacks: [shop_us]}")
 	want(t, second(s.state.Update(t.Context(), func(tx *store.Tx) error {
-		return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "shop_us_db", Slot: 1, Stay: true})
+		return oldslots.Put(tx, &skepv1.SlotVolumes{Service: "shop_us_db", Slot: 1, Stay: true})
 	})), "")
 	want(t, second(s.apply(twoTeams, false)), "the data of the removed replica shop_us_db.1 of stack shop_us would pass to the users of stack shop")
 }
@@ -364,7 +362,6 @@ func TestExportAppliesToANewSwarm(t *testing.T) {
 	}
 	node := first.state.View().Node("n1")
 	empty := swarm{t: t, state: fixture.NewState(t, fixture.Cluster(), &api.Node{Id: "n", Spec: node.GetSpec(), Status: node.GetStatus(), Description: node.GetDescription()})}
-	fixture.RaiseLevel(t, empty.state, feature.LevelNewest)
 	empty.Server = teamadmin.New(empty.state, rand.Reader)
 	want(t, second(empty.apply(exported, false)), "")
 	if again := empty.export(); again != exported {
@@ -392,15 +389,6 @@ closed-networks: [{network: blog_default}]
 		}
 	}
 	fixture.WantStatus(t, second(s.ListTeams(s.anna, &skepv1.ListTeamsRequest{Name: "europe"})), codes.NotFound, "there is no team europe…")
-}
-
-func TestTeamsNeedAllManagers(t *testing.T) {
-	t.Parallel()
-	state := fixture.NewState(t, fixture.Cluster(), fixture.SkepNode("m1", api.NodeRole_MANAGER, "0.8.0", "7"),
-		fixture.SkepNode("m2", api.NodeRole_MANAGER, "0.7.1", "6"))
-	fixture.RaiseLevel(t, state, feature.LevelHosts)
-	add := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_ADD, Team: &skepv1.Team{Name: "a", Stacks: []string{"a"}}}
-	want(t, second(teamadmin.New(state, rand.Reader).ChangeTeam(t.Context(), add)), "(0.7.1) to Skep 0.8.0 first")
 }
 
 // TestANewTeamGetsNoVolumeThatOthersMount has anna mount volumes whose names a later team would own.

@@ -6,8 +6,9 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// DefaultsLabel gives a service the defaults of a release. Deployments set it in a swarm that has those. Its value is the
-// release, followed by StopFirstSuffix if the files ask for that order: a stored spec cannot tell it from no order.
+// DefaultsLabel gives a service the defaults that change the meaning of a Docker spec: starting first, and growing restart
+// delays. Deployments set it. Its value ends with StopFirstSuffix if the files ask for that order: a stored spec cannot tell
+// it from no order.
 //
 // The label is no part of a revision. Gaining or losing it replaces no task.
 const DefaultsLabel = "skep.deploy-defaults"
@@ -19,16 +20,16 @@ const StopFirstSuffix = ",stop-first"
 // if it cannot safely run beside the earlier task.
 const OptionalOverlapLabel = "skep.optional-overlap"
 
-// ProtectedLabel marks the tasks of a protected service with the defaults of 1.2. The kernel prefers other victims.
+// ProtectedLabel marks the tasks of a protected service. The kernel prefers other victims.
 const ProtectedLabel = "skep.protected"
 
 // IsProtectedTask reports whether a task has ProtectedLabel.
 func IsProtectedTask(t *api.Task) bool { return t.GetAnnotations().GetLabels()[ProtectedLabel] != "" }
 
-// HasDefaults reports whether a service has the defaults of 1.2.
+// HasDefaults reports whether a service has DefaultsLabel.
 func HasDefaults(a *api.Annotations) bool { return a.GetLabels()[DefaultsLabel] != "" }
 
-// LeavesOrderOpen reports whether a service has the defaults of 1.2, and its files do not ask for stop-first.
+// LeavesOrderOpen reports whether a service has DefaultsLabel, and its files do not ask for stop-first.
 func LeavesOrderOpen(a *api.Annotations) bool {
 	return HasDefaults(a) && !strings.HasSuffix(a.GetLabels()[DefaultsLabel], StopFirstSuffix)
 }

@@ -101,6 +101,7 @@ func (h *host) serveDocker(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *host) serveSkep(w http.ResponseWriter, r *http.Request) {
+	r.URL.Path = fakeswarm.Path(r)
 	switch path := apiVersion.ReplaceAllString(r.URL.Path, ""); {
 	case path == "/skep/v1/imports/volumes":
 		_, _ = io.WriteString(w, `{"files": 1, "size": 1000, "free": 1000000000}`)

@@ -13,7 +13,6 @@ import (
 	"github.com/docker/go-connections/tlsconfig"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 	"github.com/skep-dev/skep/internal/platform/buildsecrets"
 )
@@ -84,11 +83,7 @@ func withTransport(t *http.Transport) client.Opt {
 }
 
 func newClient(host string, opts ...client.Opt) (*client.Client, error) {
-	prepare := func(r *http.Request) error {
-		r.URL.Path, r.URL.RawPath = engineversion.ForAnyNode(r.URL.Path), engineversion.ForAnyNode(r.URL.RawPath) // it may fail over
-		return buildsecrets.AddHeader(r)
-	}
-	c, err := client.New(append(opts, client.WithUserAgent("skep"), client.WithHTTPRequestHook(prepare))...)
+	c, err := client.New(append(opts, client.WithUserAgent("skep"), client.WithHTTPRequestHook(buildsecrets.AddHeader))...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", host, err)
 	}

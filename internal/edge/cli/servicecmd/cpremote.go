@@ -21,7 +21,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -111,7 +110,7 @@ func (v *volumeFiles) locate(ctx context.Context, service swarm.Service, slot, f
 	if err != nil {
 		return false, err
 	}
-	for _, c := range volumes.CopiesIn(records) { // homes first
+	for _, c := range records.GetCopies() { // homes first
 		if !slices.ContainsFunc(records.GetSlots(), func(r *skepv1.SlotVolumes) bool { return mountsCopy(r, slot, m.Source, c) }) {
 			continue
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/platform/parallel"
@@ -134,7 +133,7 @@ func describeData(ctx context.Context, a *cmdutil.App, d *client.Client, service
 	parallel.Do(a.Concurrency(),
 		func() { records, _ = api.ListVolumes(ctx, "") },
 		func() { statuses, _ = api.ListBackupStatus(ctx) })
-	return restores.AfterRemoval(services, volumes.CopiesIn(records), statuses.GetSlots())
+	return restores.AfterRemoval(services, records.GetCopies(), statuses.GetSlots())
 }
 
 func printEach(a *cmdutil.App, lines []string) {

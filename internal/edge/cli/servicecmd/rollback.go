@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -116,9 +115,6 @@ func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err err
 		return nil, err
 	}
 	if answer, err = r.send(ctx, true); err != nil {
-		return nil, err
-	}
-	if err := rollback.CheckSupport(r.options, answer.GetDetails()); err != nil {
 		return nil, err
 	}
 	if r.print(answer); !r.plan {

@@ -22,7 +22,7 @@ func backupManager(t *testing.T, responses map[string]string) (host string) {
 	t.Helper()
 	swarm := fakeswarm.New()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, ok := responses[r.Method+" "+strings.TrimPrefix(r.URL.Path, "/skep/v1/volumes")]
+		body, ok := responses[r.Method+" "+strings.TrimPrefix(fakeswarm.Path(r), "/skep/v1/volumes")]
 		if !ok {
 			swarm.ServeHTTP(w, r)
 			return

@@ -54,7 +54,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 	)
 	parallel.Do(concurrency, func() {
 		records, failed := api.ListVolumes(ctx, service)
-		o.Slots, o.Copies, err = records.GetSlots(), volumes.CopiesIn(records), failed
+		o.Slots, o.Copies, err = records.GetSlots(), records.GetCopies(), failed
 	}, func() {
 		nodes, failed := api.ListNodeVolumes(ctx)
 		o.Volumes, o.Warnings, nodesErr = nodes.GetVolumes(), nodes.GetWarnings(), failed

@@ -21,7 +21,7 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	if err != nil {
 		return err
 	}
-	all := volumes.CopiesIn(records)
+	all := records.GetCopies()
 	copies := slices.DeleteFunc(slices.Clone(all), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.ID || c.GetLost() })
 	if len(copies) == 0 {
 		a.Infof("The swarm knows of no volume on node %s.", n.Description.Hostname)

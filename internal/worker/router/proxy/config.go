@@ -42,8 +42,6 @@ type Settings struct {
 	TrustedHeaders []string `json:",omitempty"`
 	// Challenges are the responses to the pending HTTP-01 challenges, by HOST/TOKEN.
 	Challenges map[string]string `json:",omitempty"`
-	// Thumbprint identifies the ACME account key. A leader before 0.20.0 sends it instead of Challenges.
-	Thumbprint string `json:",omitempty"`
 	// Networks are the IDs of the networks that the router is attached to. Tasks in other networks get no requests.
 	Networks []string `json:",omitempty"`
 	// UIHost is the name of the web UI. With UIServed, its TLS connections go to Options.HandOver; otherwise they fail.

@@ -47,7 +47,9 @@ func TestRoutes(t *testing.T) {
 func TestHTTPPort(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.route("web", Service{Redirects: []string{"www.shop.test"}, Authenticate: true}, "shop.test", "*.any.test")
-		r.configure(func(s *Settings) { s.Thumbprint = "print" })
+		r.configure(func(s *Settings) {
+			s.Challenges = map[string]string{"shop.test/a-B_9": "a-B_9.print", "www.shop.test/a-B_9": "a-B_9.print"}
+		})
 		c := r.client(visitor, 1)
 		for _, url := range []string{"http://shop.test", "https://shop.test", "http://www.shop.test"} {
 			got := get(c, url+challengePath+"a-B_9")

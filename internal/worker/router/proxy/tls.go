@@ -96,14 +96,6 @@ func (t *table) challengeResponse(r *http.Request, host string) (response string
 	if !ok || t.sites[host] == nil && !t.isUI(host) || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return "", false
 	}
-	if len(t.Challenges) > 0 || t.Thumbprint == "" {
-		response, ok = t.Challenges[host+"/"+token]
-		return response, ok
-	}
-	// The token is echoed, so it must not be able to hold markup.
-	const base64URL = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	if token == "" || len(token) > maxTokenBytes || strings.Trim(token, base64URL) != "" {
-		return "", false
-	}
-	return token + "." + t.Thumbprint, true
+	response, ok = t.Challenges[host+"/"+token]
+	return response, ok
 }

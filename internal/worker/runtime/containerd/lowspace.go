@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/dataroot"
-	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 const (
@@ -56,16 +55,12 @@ func (e *Engine) watchSpace(ctx context.Context) error {
 	}
 }
 
-// autoPrune frees space as the swarm's mode says.
+// autoPrune frees space if the swarm has auto-prune on.
 func (e *Engine) autoPrune(ctx context.Context) error {
-	isLow := func() bool { low, _ := checks.LowSpace(e.cfg.Root); return low }
-	switch mode, err := e.images.AutoPruneMode(ctx); {
-	case mode == runtime.AutoPrunePulled && isLow():
-		return e.images.AutoPrune(ctx, false, isLow)
-	case mode != runtime.AutoPruneEarly:
+	if isOn, err := e.images.AutoPrunes(ctx); !isOn {
 		return err
 	}
-	err := e.images.AutoPrune(ctx, true, func() bool { _, continues := checks.PruneMarks(e.cfg.Root); return continues })
+	err := e.images.AutoPrune(ctx, func() bool { _, continues := checks.PruneMarks(e.cfg.Root); return continues })
 	return errors.Join(err, e.pruneBuildCacheIfLow(ctx))
 }
 

@@ -12,8 +12,6 @@ import (
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
-
-	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 const (
@@ -24,33 +22,33 @@ const (
 )
 
 // FollowAutoPrune implements runtime.ImageCleaner.
-func (s *Store) FollowAutoPrune(mode func(context.Context) (runtime.AutoPruneMode, error)) {
+func (s *Store) FollowAutoPrune(isOn func(context.Context) (bool, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.autoPrune = mode
+	s.autoPrune = isOn
 }
 
-// AutoPruneMode returns the swarm's mode.
-func (s *Store) AutoPruneMode(ctx context.Context) (runtime.AutoPruneMode, error) {
+// AutoPrunes reports whether the swarm has auto-prune on.
+func (s *Store) AutoPrunes(ctx context.Context) (bool, error) {
 	s.mu.Lock()
 	ask := s.autoPrune
 	s.mu.Unlock()
 	if ask == nil {
-		return runtime.AutoPruneOff, nil
+		return false, nil
 	}
 	return ask(ctx)
 }
 
 // AutoPrune removes the pulled images that neither a container nor the swarm needs, the oldest first, while needsSpace
-// reports true. With untagged, it also removes those without a tag, wherever they came from.
-func (s *Store) AutoPrune(ctx context.Context, untagged bool, needsSpace func() bool) error {
+// reports true. It also removes those without a tag, wherever they came from.
+func (s *Store) AutoPrune(ctx context.Context, needsSpace func() bool) error {
 	ctx = s.ns(ctx)
 	all, err := s.all(ctx)
 	if err != nil {
 		return err
 	}
 	unneeded, err := s.unreferenced(ctx, slices.DeleteFunc(s.withoutContainer(all), func(n *namedImage) bool {
-		removable := untagged && s.lostTag(n) || s.onlyPulled(ctx, n)
+		removable := s.lostTag(n) || s.onlyPulled(ctx, n)
 		return !removable || s.age(n) < justPulled
 	}))
 	if err != nil {

@@ -49,7 +49,7 @@ func TestAutoPrune(t *testing.T) {
 	prune := func(room int, want ...string) {
 		t.Helper()
 		before := n.names(t)
-		if err := n.AutoPrune(ctx, false, func() bool { return len(n.names(t)) > room }); !errors.Is(err, failure) {
+		if err := n.AutoPrune(ctx, func() bool { return len(n.names(t)) > room }); !errors.Is(err, failure) {
 			t.Fatal(err)
 		}
 		var removed []string

@@ -102,13 +102,12 @@ func TestCleanRemovesReplacedImages(t *testing.T) {
 
 func TestAutoPruneRemovesReplacedImages(t *testing.T) {
 	n := newReleasedNode(t)
-	prune := func(untagged bool) error { return n.AutoPrune(t.Context(), untagged, func() bool { return true }) }
+	prune := func() error { return n.AutoPrune(t.Context(), func() bool { return true }) }
 	n.pass(2 * justPulled)
-	n.wantRemoved(t, prune(false))
 	n.failure = errors.New("no leader")
-	n.wantRemoved(t, prune(true))
+	n.wantRemoved(t, prune())
 	n.failure = nil
-	n.wantRemoved(t, prune(true), "pinned", "replaced")
+	n.wantRemoved(t, prune(), "pinned", "replaced")
 }
 
 func TestImageThatIsTaggedDuringAPruneStays(t *testing.T) {

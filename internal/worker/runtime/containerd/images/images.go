@@ -110,7 +110,7 @@ type Store struct {
 	// referenced is nil until KeepReferencedImages sets it.
 	referenced runtime.NeededImages
 	// autoPrune is nil until FollowAutoPrune sets it.
-	autoPrune func(context.Context) (runtime.AutoPruneMode, error)
+	autoPrune func(context.Context) (bool, error)
 	waste     time.Time // when the last transfer failed, which may have left something; zero once that is removed
 	leases    []string  // to be ended
 	// checked are the times of the last checks of layers, by chain.
