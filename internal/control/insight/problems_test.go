@@ -44,8 +44,8 @@ func TestProblemsAreGrouped(t *testing.T) {
 	}
 	want := []string{
 		"node hostdead (dead) is down: no reason is known; as a result, service db is down (runs 0 of 1 tasks)",
-		"50 services (s00, s01, s02, s03, s04, s05, s06, s07, 42 more) lack tasks: no suitable node 0",
-		"50 services (s50, s51, s52, s53, s54, s55, s56, s57, 42 more) lack tasks: no suitable node 1",
+		"50 services (s00, s01, s02, s03, s04, s05, s06, s07 and 42 more) lack tasks: no suitable node 0",
+		"50 services (s50, s51, s52, s53, s54, s55, s56, s57 and 42 more) lack tasks: no suitable node 1",
 		"2 nodes (hostn1, hostn2): overlay networks do not work",
 	}
 	got := slices.DeleteFunc(resp.GetProblems(), func(p string) bool { return strings.Contains(p, "manager") })

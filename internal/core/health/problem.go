@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
@@ -178,10 +179,7 @@ func (e *evaluation) shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 // FewOf sorts names in place and lists the first MaxNamed, followed by a count of the rest.
 func FewOf(names []string) string {
 	slices.Sort(names)
-	if len(names) > MaxNamed {
-		return strings.Join(names[:MaxNamed], ", ") + fmt.Sprintf(", %d more", len(names)-MaxNamed)
-	}
-	return strings.Join(names, ", ")
+	return phrase.First(MaxNamed, names)
 }
 
 // subject names one object, as in "service web", or several, as in "2 services (db, web)".
@@ -189,7 +187,7 @@ func subject(noun string, names []string) string {
 	if len(names) == 1 {
 		return noun + " " + names[0]
 	}
-	return fmt.Sprintf("%s (%s)", count(len(names), noun), FewOf(names))
+	return fmt.Sprintf("%s (%s)", phrase.Plural(len(names), noun), FewOf(names))
 }
 
 // listed is like subject, for names that contain parentheses, as in "nodes a (ID), b (ID)".

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -224,7 +225,7 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 	}
 	if site.Passwords != nil {
 		notes = append(notes, fmt.Sprintf("clients need a password%s: secret %s lists %s",
-			forPaths(" for ", site.UsersPaths), site.Users, count(len(site.Passwords), "user")))
+			forPaths(" for ", site.UsersPaths), site.Users, phrase.Plural(len(site.Passwords), "user")))
 	}
 	notes = append(notes, optionNotes(site)...)
 	if site.Strip && r.GetPath() != "" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -52,7 +53,7 @@ func (e *evaluation) authFault(site routes.Site) authFault {
 func optionNotes(site routes.Site) (notes []string) {
 	if limit := site.RateLimit; limit.Requests > 0 {
 		notes = append(notes, fmt.Sprintf("each node allows a client %s in %s%s; further ones get 429",
-			count(int(limit.Requests), "request"), limit.Period, forPaths(" for ", limit.Paths)))
+			phrase.Plural(int(limit.Requests), "request"), limit.Period, forPaths(" for ", limit.Paths)))
 	}
 	if a := site.Auth; a.Enabled() {
 		notes = append(notes, "the authentication server at "+a.Address()+" checks each request"+forPaths(" for ", a.Paths))

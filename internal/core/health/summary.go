@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/phrase"
 )
 
 // summarize returns the health of the swarm and a short summary of it.
@@ -19,7 +20,7 @@ func summarize(r *skepv1.OverviewResponse) (health, summary string) {
 	}
 	if len(r.GetDetails()) == 0 {
 		if n := services[Changing]; n > 0 {
-			return Changing, count(n, "service") + pick(n, " is changing", " are changing")
+			return Changing, phrase.Plural(n, "service") + pick(n, " is changing", " are changing")
 		}
 		return Healthy, "Nothing is wrong"
 	}
@@ -28,23 +29,21 @@ func summarize(r *skepv1.OverviewResponse) (health, summary string) {
 		health = Down
 	}
 	some := func(n int, one, many string) string {
-		return fmt.Sprintf("%d of %s %s", n, count(len(r.GetServices()), "service"), pick(n, one, many))
+		return fmt.Sprintf("%d of %s %s", n, phrase.Plural(len(r.GetServices()), "service"), pick(n, one, many))
 	}
 	switch {
 	case services[Down] > 0:
 		return health, some(services[Down], "is down", "are down")
 	case nodesDown > 0:
-		return health, count(nodesDown, "node") + pick(nodesDown, " is down", " are down")
+		return health, phrase.Plural(nodesDown, "node") + pick(nodesDown, " is down", " are down")
 	case services[Failed] > 0:
 		return health, some(services[Failed], "has failed", "have failed")
 	case services[Degraded] > 0 && health == Degraded:
 		return health, some(services[Degraded], "is degraded", "are degraded")
 	default:
-		return health, count(len(r.GetDetails()), "problem")
+		return health, phrase.Plural(len(r.GetDetails()), "problem")
 	}
 }
-
-func count(n int, noun string) string { return fmt.Sprintf("%d %s%s", n, noun, pick(n, "", "s")) }
 
 func pick(n int, one, many string) string {
 	if n == 1 {

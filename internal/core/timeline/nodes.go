@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -98,8 +99,7 @@ func groupNodes(events []*skepv1.Event) []*skepv1.Event {
 		} else if !done[key] {
 			const named = 3
 			done[key], e.Node = true, ""
-			e.Text = oneLine(fmt.Sprintf("%d nodes %s: %s and %d more",
-				len(all), strings.Split(key, " as a ")[0], strings.Join(all[:named], ", "), len(all)-named))
+			e.Text = oneLine(fmt.Sprintf("%d nodes %s: %s", len(all), strings.Split(key, " as a ")[0], phrase.First(named, all)))
 			out = append(out, e)
 		}
 	}
