@@ -148,7 +148,7 @@ func TestApplyVariables(t *testing.T) {
 	f.Want(t, "skep git set shop --protect=false; "+deploy, "follows the branch main", "`skep git set shop --protect`")
 	f.Want(t, "skep git add shop --branch main $(skep git ls shop | grep -o 'https://.*'); skep git ls shop",
 		"Protected:  no", "On failure: roll back")
-	f.Want(t, f.Commands(t, "docs/use/git.md", "Connections from before Skep 1.1"), "Protected:  yes")
+	f.Want(t, "skep git set shop --on-failure rollback --protect", "Protected:  yes")
 }
 
 // TestLeaderChangeDuringBuild demotes, and then kills, the leader that builds the images of a git job.
