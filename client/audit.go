@@ -84,8 +84,7 @@ type ChangesOptions struct {
 	UsersOnly bool
 }
 
-// SearchChanges is like Changes, but searches all records that the managers retain, and orders them by time. Daemons
-// before 0.12.0 ignore all options but Tail.
+// SearchChanges is like Changes, but searches all records that the managers retain, and orders them by time.
 func (c *Client) SearchChanges(ctx context.Context, o ChangesOptions) (*Changes, error) {
 	if o.Before.IsZero() {
 		o.Before = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC) // so that the first page is ordered like the others

@@ -21,12 +21,11 @@ type DeploymentRequest struct {
 	Overwrite bool `json:",omitempty"`
 	// Timeout limits each wait for a dependency. Zero means five minutes, plus the time that old tasks take to stop.
 	Timeout time.Duration `json:",omitempty"`
-	// Message is one line that the history of the stack records, such as a commit. It needs Skep 0.22.0 on all managers.
+	// Message is one line that the history of the stack records, such as a commit.
 	Message string `json:",omitempty"`
 	// ProtectJobs starts nothing while a job or migration of the stack is running; the response then names that service.
-	// Managers before Skep 1.1.0 ignore it.
 	ProtectJobs bool `json:",omitempty"`
-	// SkipBackup makes no backup for the label skep.backup.before-deploy. It needs Skep 1.2.0 on all managers.
+	// SkipBackup makes no backup for the label skep.backup.before-deploy.
 	SkipBackup bool `json:",omitempty"`
 	// SummaryID is the ID under which the caller has called [Client.ReportDeployment], if any.
 	SummaryID string `json:",omitempty"`

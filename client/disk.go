@@ -25,7 +25,6 @@ type NodeDisk struct {
 	Volumes    int64 `json:"volumes"`
 	Containers int64 `json:"containers"`
 	// Other is the rest of the data root, such as the swarm's state, its backups, old copies of volumes and damaged files.
-	// Nodes before 1.2.0 omit it.
 	Other int64 `json:"other,omitempty"`
 	// Damaged is the size of the damaged files that the node has set aside, which RemoveDamagedFiles removes.
 	Damaged int64 `json:"damaged,omitempty"`

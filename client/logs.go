@@ -22,7 +22,7 @@ type LogsOptions struct {
 	// Context is the number of lines to add before and after each match.
 	Context int
 	// HTTPS selects the access logs of the HTTPS router instead of the output of tasks. Of names services or stacks, and
-	// Tail applies to each service on each node. Managers before Skep 0.9.0 ignore it: check LogLine.Stream.
+	// Tail applies to each service on each node.
 	HTTPS bool
 }
 

@@ -11,7 +11,7 @@ func (c *Client) ListRoutes(ctx context.Context) (*skepv1.ListRoutesResponse, er
 	return call[skepv1.ListRoutesResponse](ctx, c, get("/https/routes", nil))
 }
 
-// ListRoutesOfStack is ListRoutes for the services of one stack. Managers before 0.21.0 list all routes.
+// ListRoutesOfStack is ListRoutes for the services of one stack.
 func (c *Client) ListRoutesOfStack(ctx context.Context, stack string) (*skepv1.ListRoutesResponse, error) {
 	return call[skepv1.ListRoutesResponse](ctx, c, get("/https/routes", params(map[string]any{"stack": stack})))
 }

@@ -11,12 +11,13 @@ import (
 const (
 	// VersionedPrefix replaces /skep/v1 in the requests that need a daemon of this release. An older one has no such path.
 	VersionedPrefix = "/skep/v1.3"
-	// UserAgent is sent with every request. Earlier releases sent Go's default.
+	// UserAgent is sent with every request, and by skep also to Docker's API.
 	UserAgent = "skep-client/1.3"
 )
 
 // WorksDuringUpgrade reports whether a swarm serves a request before its state has been migrated to this release: reading,
-// signing in, backing up and restoring the state, and repairing nodes. endpoint is the path below /skep/v1.
+// signing in, reporting why a deployment waits, backing up and restoring the state, and repairing nodes.
+// endpoint is the path below /skep/v1.
 func WorksDuringUpgrade(method, endpoint string) bool {
 	if method == http.MethodGet {
 		return true
@@ -24,6 +25,7 @@ func WorksDuringUpgrade(method, endpoint string) bool {
 	patterns := []string{
 		"/nodes/*/plan", "/secrets/*/plan", "/policy/plan", "/host-paths/find", "/volumes/listing", "/volumes/dump",
 		"/login", "/whoami/renew",
+		"/git/*/status", "/stacks/*/summaries/*",
 		"/backup", "/backup/local", "/backup/targets", "/restore", "/recovery", "/recovery/*",
 		"/find-manager", "/firewall", "/networks/check",
 	}

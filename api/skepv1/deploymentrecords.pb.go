@@ -125,7 +125,6 @@ type DeploymentHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest comes first.
 	Summaries []*DeploymentSummary `protobuf:"bytes,1,rep,name=summaries,proto3" json:"summaries,omitempty"`
-	// The remaining fields require feature level 22.
 	// The oldest comes first.
 	DataChanges []*DataChange `protobuf:"bytes,2,rep,name=data_changes,json=dataChanges,proto3" json:"data_changes,omitempty"`
 	// The migrations that the next deployment runs even if they are unchanged, because their data was restored.
@@ -582,7 +581,6 @@ type DeploymentSummary struct {
 	// For a commit: the caller whose request the git job has answered with it, if any, and whether that was to apply the variables.
 	Requester        string `protobuf:"bytes,26,opt,name=requester,proto3" json:"requester,omitempty"`
 	AppliesVariables bool   `protobuf:"varint,27,opt,name=applies_variables,json=appliesVariables,proto3" json:"applies_variables,omitempty"`
-	// The remaining fields require feature level 22.
 	// Set if a user has asked for a rollback, which is a deployment of an earlier revision.
 	Rollback *RollbackTarget `protobuf:"bytes,28,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	// The ID of the rollback that has undone it, and the service if that was of only one.

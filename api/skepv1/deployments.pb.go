@@ -100,7 +100,6 @@ type Deployment struct {
 	// What it has reported so far.
 	Messages []*DeploymentMessage `protobuf:"bytes,12,rep,name=messages,proto3" json:"messages,omitempty"`
 	// If it has ended before it succeeded: CANCELED, REPLACED, TIMED_OUT or REFUSED, or unset for a failure.
-	// Requires feature level 21.
 	Stopped       DeploymentSummary_State `protobuf:"varint,13,opt,name=stopped,proto3,enum=skep.v1.DeploymentSummary_State" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -282,9 +281,9 @@ type DeploymentOptions struct {
 	Overwrite bool `protobuf:"varint,3,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
 	// Limits each wait for a dependency. Zero means five minutes.
 	Timeout *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// One line that the revisions of the deployment record, such as a commit. Requires feature level 14.
+	// One line that the revisions of the deployment record, such as a commit.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// Makes no backup for the label skep.backup.before-deploy. Requires feature level 22.
+	// Makes no backup for the label skep.backup.before-deploy.
 	SkipBackup    bool `protobuf:"varint,6,opt,name=skip_backup,json=skipBackup,proto3" json:"skip_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -437,7 +436,7 @@ type DeploymentService struct {
 	// services before it.
 	Volumes     []string `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	Constraints []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
-	// True if its file sets update_config.failure_action. Requires feature level 21.
+	// True if its file sets update_config.failure_action.
 	HasFailureAction bool `protobuf:"varint,12,opt,name=has_failure_action,json=hasFailureAction,proto3" json:"has_failure_action,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -567,7 +566,7 @@ type StartDeploymentRequest struct {
 	// Set by a manager that has resolved the images in the definitions.
 	Digest  string             `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	Options *DeploymentOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
-	// Start nothing while a job or migration of the stack is running. A leader before 1.1.0 ignores it.
+	// Start nothing while a job or migration of the stack is running.
 	ProtectJobs bool `protobuf:"varint,6,opt,name=protect_jobs,json=protectJobs,proto3" json:"protect_jobs,omitempty"`
 	// The summary that the client reports to; empty if it has none.
 	SummaryId     string `protobuf:"bytes,7,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`

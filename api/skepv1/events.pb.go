@@ -50,12 +50,12 @@ type Event struct {
 	Secret string `protobuf:"bytes,12,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The host name of a certificate.
 	Host string `protobuf:"bytes,13,opt,name=host,proto3" json:"host,omitempty"`
-	// For the types problem-began and problem-ended: the key of the problem, CODE/NAME. Requires feature level 21.
+	// For the types problem-began and problem-ended: the key of the problem, CODE/NAME.
 	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
 	// For the type problem-ended: how long the problem lasted. Absent if a version before 1.2.0 wrote the event.
 	Lasted *durationpb.Duration `protobuf:"bytes,15,opt,name=lasted,proto3" json:"lasted,omitempty"`
 	// For a task that was killed because its node ran out of memory: who held the most, the largest first. Users get only
-	// the services that they may see. Requires feature level 22.
+	// the services that they may see.
 	MemoryHolders []*MemoryHolder `protobuf:"bytes,16,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -203,7 +203,7 @@ func (x *Event) GetMemoryHolders() []*MemoryHolder {
 	return nil
 }
 
-// EventChunk is the payload of a resource of kind skep.events. Requires feature level 11.
+// EventChunk is the payload of a resource of kind skep.events.
 type EventChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first.

@@ -384,7 +384,7 @@ type GitRecord struct {
 	ApplyCommit *GitCommit `protobuf:"bytes,18,opt,name=apply_commit,json=applyCommit,proto3" json:"apply_commit,omitempty"`
 	// The caller of the last request in sync; empty if that has changed the connection.
 	Requester string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
-	// Unset until the job has reported at feature level 22.
+	// Unset until a commit has been deployed.
 	Left *LeftServices `protobuf:"bytes,20,opt,name=left,proto3" json:"left,omitempty"`
 	// The last request in sync that skips the backup before its deployment.
 	SkipBackupSync uint64 `protobuf:"varint,21,opt,name=skip_backup_sync,json=skipBackupSync,proto3" json:"skip_backup_sync,omitempty"`
@@ -617,7 +617,7 @@ func (x *LeftServices) GetServices() []*LeftService {
 type LeftService struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// True if a commit has removed it from the files. False if none had it, or if it left before feature level 22.
+	// True if a commit has removed it from the files. False if none had it, or if it left before Skep 1.2.0.
 	WasRemoved bool `protobuf:"varint,2,opt,name=was_removed,json=wasRemoved,proto3" json:"was_removed,omitempty"`
 	Dismissed  bool `protobuf:"varint,3,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
 	// The last revision of the stack before it left.
@@ -1139,7 +1139,7 @@ type GitOrder struct {
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The version of Skep on the job's node. The job restarts when it changes, and so gets the node's new programs.
 	NodeVersion string `protobuf:"bytes,4,opt,name=node_version,json=nodeVersion,proto3" json:"node_version,omitempty"`
-	// The swarm's feature level; zero from a leader before 1.1.0.
+	// The swarm's feature level.
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
 	// A job or migration of the stack that a deployment could interrupt.
 	RunningJob string `protobuf:"bytes,6,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
@@ -1915,9 +1915,9 @@ type ControlGitRequest struct {
 	Protect   *bool `protobuf:"varint,8,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
 	// With accept, the ID of the commit whose warning the user has seen. The request fails if another one is held.
 	HeldCommit string `protobuf:"bytes,9,opt,name=held_commit,json=heldCommit,proto3" json:"held_commit,omitempty"`
-	// Accept the services that are not in the files, in place of the action. Requires feature level 22.
+	// Accept the services that are not in the files, in place of the action.
 	DismissLeft bool `protobuf:"varint,10,opt,name=dismiss_left,json=dismissLeft,proto3" json:"dismiss_left,omitempty"`
-	// With SYNC or FORCE: make no backup for the label skep.backup.before-deploy. Requires feature level 22.
+	// With SYNC or FORCE: make no backup for the label skep.backup.before-deploy.
 	SkipBackup    bool `protobuf:"varint,11,opt,name=skip_backup,json=skipBackup,proto3" json:"skip_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2123,10 +2123,10 @@ type StackVariables struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Stack  string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	Values map[string]string      `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Who set each variable. One that was stored below feature level 21 has no author, and counts as an admin's. An author
+	// Who set each variable. One that was stored before Skep 1.1.0 has no author, and counts as an admin's. An author
 	// without a value is an operator who has removed an admin's variable.
 	Authors map[string]*VariableAuthor `protobuf:"bytes,3,rep,name=authors,proto3" json:"authors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The value that each variable had before its last change. Requires feature level 22.
+	// The value that each variable had before its last change.
 	Previous      map[string]*PreviousValue `protobuf:"bytes,4,rep,name=previous,proto3" json:"previous,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2506,7 +2506,7 @@ type SetVariablesRequest struct {
 	Stack  string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	Set    map[string]string      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Remove []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
-	// The variables that return to their previous values. Requires feature level 22.
+	// The variables that return to their previous values.
 	Restore       []string `protobuf:"bytes,4,rep,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

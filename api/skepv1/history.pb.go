@@ -41,9 +41,9 @@ type ServiceRevision struct {
 	StackRevision uint64 `protobuf:"varint,5,opt,name=stack_revision,json=stackRevision,proto3" json:"stack_revision,omitempty"`
 	// True if this revision removed the service. The spec is then its last one.
 	Removed bool `protobuf:"varint,6,opt,name=removed,proto3" json:"removed,omitempty"`
-	// True if the revision was replaced or rolled back before its update succeeded. Requires feature level 5.
+	// True if the revision was replaced or rolled back before its update succeeded.
 	Incomplete bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// The message of the deployment that made the revision. Requires feature level 14.
+	// The message of the deployment that made the revision.
 	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -147,7 +147,6 @@ type StackHistory struct {
 	// The services of the stack, including removed ones whose history is retained.
 	Members []*StackMember `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	// Set from the automatic rollback of a service with the label skep.rollback=stack until the others have followed.
-	// Requires feature level 9.
 	Rollback *StackRollback `protobuf:"bytes,5,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	// The digest of the deployment that last changed a service, and the revision that it made.
 	DeploymentDigest   string `protobuf:"bytes,6,opt,name=deployment_digest,json=deploymentDigest,proto3" json:"deployment_digest,omitempty"`
@@ -155,7 +154,6 @@ type StackHistory struct {
 	// The recent revisions whose deployments have not deployed all their services.
 	Partial []uint64 `protobuf:"varint,8,rep,packed,name=partial,proto3" json:"partial,omitempty"`
 	// Set from the automatic rollback of a service without the label skep.rollback=stack until the next other deployment.
-	// Requires feature level 18.
 	Failed        *FailedDeployment `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -881,8 +879,7 @@ func (x *RollbackOptions) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
-// RollbackDetails says what a rollback leaves as it is, and where its verdict will be. Versions before 1.2.0 return none,
-// and ignore RollbackOptions.
+// RollbackDetails says what a rollback leaves as it is, and where its verdict will be.
 type RollbackDetails struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The commit or message of the deployment that made the revision, if any.
@@ -967,7 +964,7 @@ type ReturnToResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Number  uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Changes []*SettingChange       `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The effect on tasks. Versions before 1.2.0 set it only for a dry run.
+	// The effect on tasks.
 	Plan *StackPlan `protobuf:"bytes,4,opt,name=plan,proto3" json:"plan,omitempty"`
 	// The rollout that returns the service to the revision. Zero if nothing was changed.
 	RolloutId     uint64           `protobuf:"varint,5,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`

@@ -451,7 +451,7 @@ type FoundImage struct {
 	Size      int64                  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	// The platform, such as linux/amd64.
 	Platform string `protobuf:"bytes,4,opt,name=platform,proto3" json:"platform,omitempty"`
-	// An identifier that is equal for images that differ only in their attestations. Empty from nodes before 0.7.0.
+	// An identifier that is equal for images that differ only in their attestations.
 	Content string `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
 	// When the image was tagged with the name on that node, in Unix nanoseconds; 0 if unknown.
 	NamedAt       int64 `protobuf:"varint,6,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
@@ -588,7 +588,7 @@ type NeededImagesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requested digests that services need.
 	Digests []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
-	// As in the request. Older leaders ignore it there, and leave it false.
+	// As in the request.
 	Referenced bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
 	// The swarm's AutoPrune.on. It is set only with referenced.
 	AutoPrune bool `protobuf:"varint,3,opt,name=auto_prune,json=autoPrune,proto3" json:"auto_prune,omitempty"`

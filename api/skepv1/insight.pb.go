@@ -1404,7 +1404,7 @@ type OverviewResponse struct {
 	// The same problems in the same order, in structured form.
 	Details []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
 	// The health of the swarm: healthy, changing, degraded or down. It is degraded or down exactly if
-	// there are problems. Empty from managers before 0.6.0.
+	// there are problems.
 	Health string `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"`
 	// A short description of the health, such as "1 of 10 services is down".
 	Summary string  `protobuf:"bytes,10,opt,name=summary,proto3" json:"summary,omitempty"`
@@ -1625,7 +1625,7 @@ type Problem struct {
 	Code string `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
 	// The problems that this one causes. Text mentions them, and they are not listed again.
 	Consequences []*Problem `protobuf:"bytes,8,rep,name=consequences,proto3" json:"consequences,omitempty"`
-	// The text without the consequences. Empty from managers before 0.12.0.
+	// The text without the consequences.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The change that plausibly caused the problem; unset if there is none.
 	Change *ProblemChange `protobuf:"bytes,10,opt,name=change,proto3" json:"change,omitempty"`
@@ -1634,7 +1634,7 @@ type Problem struct {
 	// The cause without the remedies; empty if there are none.
 	Summary string `protobuf:"bytes,12,opt,name=summary,proto3" json:"summary,omitempty"`
 	// What the problem is about, such as "service shop_web", and what is wrong with it in a few words. Neither quotes the
-	// output of a container. Empty from managers before 1.2.0.
+	// output of a container.
 	Subject  string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
 	Headline string `protobuf:"bytes,14,opt,name=headline,proto3" json:"headline,omitempty"`
 	// The stack, for a problem of its deployments, and the ID of the DeploymentSummary that is the likely cause, if any.
@@ -1893,12 +1893,12 @@ func (x *ProblemChange) GetRollbackSecrets() bool {
 	return false
 }
 
-// LevelOverview describes the feature level, which determines the records and fields that managers may write.
+// LevelOverview describes the feature level of the swarm and of its managers.
 type LevelOverview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The swarm's current level, which all managers support.
+	// The level of the swarm's state.
 	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// The highest level that any manager supports. The swarm's level rises to it once all managers support it.
+	// The highest level that any manager supports. The migration raises the swarm's level to it.
 	Newest uint32 `protobuf:"varint,2,opt,name=newest,proto3" json:"newest,omitempty"`
 	// The managers that do not support the highest level, with their versions.
 	WaitsFor      []string `protobuf:"bytes,3,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
@@ -2123,7 +2123,7 @@ type ServiceOverview struct {
 	// When running fell below desired, if known.
 	ShortSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=short_since,json=shortSince,proto3" json:"short_since,omitempty"`
 	// One of healthy, idle, complete, changing, unknown, degraded, failed (a job or a service that runs
-	// once) and down. Empty from managers before 0.6.0.
+	// once) and down.
 	Health string `protobuf:"bytes,9,opt,name=health,proto3" json:"health,omitempty"`
 	// Tasks that completed, and tasks that failed and are not restarted.
 	Completed     uint64 `protobuf:"varint,10,opt,name=completed,proto3" json:"completed,omitempty"`

@@ -545,8 +545,7 @@ type NodeLoad struct {
 	// The node's capacity.
 	Has *LoadAmounts `protobuf:"bytes,6,opt,name=has,proto3" json:"has,omitempty"`
 	// The usage history; set only if requested.
-	Hour *LoadHour `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
-	// Unset for nodes before 0.12.0.
+	Hour          *LoadHour  `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
 	Disk          *DiskSpace `protobuf:"bytes,8,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

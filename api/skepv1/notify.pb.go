@@ -39,7 +39,7 @@ type NotifyTarget struct {
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	// The leader requests this URL every minute.
 	HeartbeatUrl string `protobuf:"bytes,6,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"`
-	// Also announce the verdict of each deployment. If unset, a new target gets them once the swarm has feature level 21.
+	// Also announce the verdict of each deployment. If unset, a new target gets them.
 	Deployments   *bool `protobuf:"varint,7,opt,name=deployments,proto3,oneof" json:"deployments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,7 +238,7 @@ type Announcement struct {
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	// True for an event, whose end is not announced.
 	Event bool `protobuf:"varint,3,opt,name=event,proto3" json:"event,omitempty"`
-	// When an outage was announced; not set if it was not, because another one had been. Requires feature level 21.
+	// When an outage was announced; not set if it was not, because another one had been.
 	AnnouncedAt   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=announced_at,json=announcedAt,proto3" json:"announced_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -143,9 +143,9 @@ type User struct {
 	MadeBy string `protobuf:"bytes,5,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	// Names of the teams whose stacks the user can access as well, sorted.
 	Teams []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
-	// True if the user may renew a valid certificate without an admin. Requires feature level 14.
+	// True if the user may renew a valid certificate without an admin.
 	SelfRenew bool `protobuf:"varint,7,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
-	// Set if the user gets certificates only by single sign-on. Requires feature level 19.
+	// Set if the user gets certificates only by single sign-on.
 	Sso *SignInRule `protobuf:"bytes,8,opt,name=sso,proto3" json:"sso,omitempty"`
 	// With sso, a random ID that the user's sessions carry. Replacing it revokes them all.
 	SessionEpoch  string `protobuf:"bytes,9,opt,name=session_epoch,json=sessionEpoch,proto3" json:"session_epoch,omitempty"`

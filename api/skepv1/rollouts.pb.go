@@ -423,7 +423,7 @@ type ServiceRollouts struct {
 	StatusMessage string `protobuf:"bytes,4,opt,name=status_message,json=statusMessage,proto3" json:"status_message,omitempty"`
 	// The slots whose serving task the swarm has stopped, for a rollout or a move, and in which no task has run or failed since.
 	Switching []*RolloutSlot `protobuf:"bytes,5,rep,name=switching,proto3" json:"switching,omitempty"`
-	// The feature level at which the service was created, or zero if that was below 21. New defaults depend on it.
+	// The feature level at which the service was created, or zero if that was below 21.
 	CreatedLevel  uint32 `protobuf:"varint,6,opt,name=created_level,json=createdLevel,proto3" json:"created_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -544,7 +544,6 @@ type Rollout struct {
 	// For a rollback: true once it has had a slot, so that scaling to zero does not complete it.
 	HadSlots bool `protobuf:"varint,23,opt,name=had_slots,json=hadSlots,proto3" json:"had_slots,omitempty"`
 	// For a job or a migration: true once its failures have failed its deployment. It then starts no further attempt.
-	// Requires feature level 22.
 	Abandoned     bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -376,7 +376,7 @@ type RoutedService struct {
 	Tasks []*RoutedTask `protobuf:"bytes,11,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// If true, the service may be scaled to zero. Its requests wait longer for a task, and the node reports them.
 	OnDemand bool `protobuf:"varint,12,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
-	// The paths to which allow and authenticate are limited; empty for all. Routers before 0.20.0 guard all paths.
+	// The paths to which allow and authenticate are limited; empty for all.
 	AllowPaths []string `protobuf:"bytes,13,rep,name=allow_paths,json=allowPaths,proto3" json:"allow_paths,omitempty"`
 	UsersPaths []string `protobuf:"bytes,14,rep,name=users_paths,json=usersPaths,proto3" json:"users_paths,omitempty"`
 	// If true, tasks do not receive the passwords of users.

@@ -25,7 +25,7 @@ const (
 
 type ListRoutesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only the routes of the services of this stack. A leader before 0.21.0 lists all.
+	// Only the routes of the services of this stack.
 	Stack         string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

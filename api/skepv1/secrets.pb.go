@@ -28,7 +28,7 @@ type RotateSecretRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	SecretId string                 `protobuf:"bytes,1,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
 	Data     []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	// Names of services whose tasks are not restarted. Requires feature level 6.
+	// Names of services whose tasks are not restarted.
 	Skip          []string `protobuf:"bytes,3,rep,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1163,7 +1163,7 @@ type FailOverVolumeRequest struct {
 	NodeIsOff bool `protobuf:"varint,2,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
 	// If true, the failover is checked and returned, but not started.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// True if the user accepts a copy with damaged files. It needs no feature level: an older leader accepts any copy.
+	// True if the user accepts a copy with damaged files.
 	AcceptDamage  bool `protobuf:"varint,4,opt,name=accept_damage,json=acceptDamage,proto3" json:"accept_damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

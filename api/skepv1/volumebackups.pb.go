@@ -1424,7 +1424,7 @@ type ListVolumeBackupsResponse struct {
 	Target string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// Oldest first.
 	Backups []*VolumeBackup `protobuf:"bytes,3,rep,name=backups,proto3" json:"backups,omitempty"`
-	// True if the leader refuses to choose a backup that may lack the data of another swarm. Those before 0.27.0 do not.
+	// True if the leader refuses to choose a backup that may lack the data of another swarm.
 	ChecksOrigin bool `protobuf:"varint,4,opt,name=checks_origin,json=checksOrigin,proto3" json:"checks_origin,omitempty"`
 	// Absent unless the swarm's state was restored from a backup, by version 1.1.0 or later.
 	RestoredState *RestoredState `protobuf:"bytes,5,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`

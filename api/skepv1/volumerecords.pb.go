@@ -35,7 +35,7 @@ type VolumeRecord struct {
 	// Oldest first.
 	Users []*VolumeUser `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	// The node of the copy that has the volume's data. It is empty until a task writes to the volume, and after a release.
-	// Below feature level 17 it is absent, and derived from the users.
+	// Skep before 0.27.0 stored none; a migration derives it from the users.
 	HomeNodeId *string `protobuf:"bytes,4,opt,name=home_node_id,json=homeNodeId,proto3,oneof" json:"home_node_id,omitempty"`
 	// The IDs of the copies that a failover has replaced. No task starts on one until a user assigns it.
 	SupersededIds []string `protobuf:"bytes,5,rep,name=superseded_ids,json=supersededIds,proto3" json:"superseded_ids,omitempty"`

@@ -118,7 +118,6 @@ func (w *takeover) switchManagers(t *testing.T) {
 	for _, h := range w.hosts {
 		wantNode(t, w.Swarm, "d1", h.node.Name, "Ready", "Pause")
 	}
-	runOn(t, manual(t, "skep volume protect on"), managers[0])
 	w.activateLast(t, "db2")
 	w.wantServing(t)
 	w.wantHomes(t)

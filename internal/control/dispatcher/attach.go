@@ -57,7 +57,7 @@ func (d *Dispatcher) AttachNetwork(ctx context.Context, req *api.AttachNetworkRe
 				n.GetSpec().GetAnnotations().GetName(), netspec.Unshared(n))
 		case netspec.Closed(n) && !netspec.EnforcesPolicies(s.Node(nodeID).GetDescription()):
 			return model.Errorf(model.Precondition,
-				"network %s is closed, and this node does not enforce network policies: start the container on a node with a newer version of Skep",
+				"network %s is closed, and this node does not enforce network policies: start the container on a node that runs Skep",
 				n.GetSpec().GetAnnotations().GetName())
 		}
 		return tx.Create(&api.Task{

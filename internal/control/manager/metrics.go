@@ -59,7 +59,7 @@ func newTotals(state replica.State) *totals {
 			model.Configs:  gauge("swarm_manager_configs_total", "The number of configs in the cluster object store"),
 		},
 		nodes: gauge("swarm_manager_nodes", "The number of nodes", "state"),
-		level: gauge("skep_manager_records_level", "The feature level of the swarm: the newest record types that all managers support."),
+		level: gauge("skep_manager_records_level", "The feature level of the swarm's state."),
 		tasks: gauge("swarm_manager_tasks_total", "The number of tasks in the cluster object store", "state"),
 	}
 }

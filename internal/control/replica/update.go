@@ -43,7 +43,10 @@ type waiter struct {
 // Update implements State. Concurrent updates are pipelined: each sees the changes of earlier
 // ones and returns only after those are applied, so that no result depends on a lost entry.
 func (r *Replica) Update(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error) {
-	if r.cfg.NeedsMigration != nil && r.status.Load().leading && r.cfg.NeedsMigration(r.View()) {
+	if !r.status.Load().leading {
+		return nil, noLeader()
+	}
+	if r.cfg.NeedsMigration != nil && r.cfg.NeedsMigration(r.View()) {
 		return nil, model.ErrUnconfirmed // the RPC is repeated, here or on the next leader
 	}
 	return r.Migrate(ctx, fn)

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/migrate"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -54,14 +55,26 @@ func (l *Leader) Prepare(ctx context.Context) (mayLead bool, _ error) {
 		}
 		l.BackUp(ctx)
 	}
-	for migrate.Pending(l.Raft.View()) {
-		_, err := l.Raft.Migrate(ctx, func(tx *store.Tx) error { return migrate.Next(tx, rand.Reader, replica.EntryObjects) })
-		if err != nil {
-			return false, fmt.Errorf("upgrade the swarm's state: %w", err)
-		}
+	if err := l.migrate(ctx); err != nil {
+		return false, fmt.Errorf("upgrade the swarm's state: %w", err)
 	}
 	l.Log.LogAttrs(ctx, slog.LevelInfo, "upgraded the swarm's state", slog.Int("level", int(feature.LevelNewest)))
 	return true, nil
+}
+
+// migrate writes the migrations that the state lacks.
+func (l *Leader) migrate(ctx context.Context) error {
+	limit := replica.EntryObjects
+	for migrate.Pending(l.Raft.View()) {
+		_, err := l.Raft.Migrate(ctx, func(tx *store.Tx) error { return migrate.Next(tx, rand.Reader, limit) })
+		switch isTooLarge := err != nil && model.KindOf(err) == model.Exhausted; {
+		case isTooLarge && limit > 1:
+			limit /= 2
+		case err != nil:
+			return err
+		}
+	}
+	return nil
 }
 
 // leaveToOlder gives up the leadership unless the migrations may begin: no older voter takes over, and the new ones form a
@@ -79,7 +92,7 @@ func (l *Leader) leaveToOlder(ctx context.Context) (mayBegin bool, _ error) {
 			upgraded++
 		case l.isDemoted(v):
 			demoted = append(demoted, v)
-		case v.Level != 0:
+		case v.Level != 0 && !model.Foreign(l.Raft.View().Node(v.NodeID).GetDescription()): // a Docker swarm is being taken over
 			staying = append(staying, v)
 		}
 	}
@@ -98,7 +111,8 @@ func (l *Leader) leaveToOlder(ctx context.Context) (mayBegin bool, _ error) {
 	if upgraded > remaining/2 {
 		return true, nil
 	}
-	l.Log.LogAttrs(ctx, slog.LevelWarn, "stepping down: no older manager takes over, and the upgraded ones are no quorum",
+	l.Log.LogAttrs(ctx, slog.LevelWarn, "stepping down: no older manager takes over, and the upgraded ones are no quorum: "+
+		"start or upgrade the other managers, or run skep nodes recover-quorum",
 		slog.Int("upgraded", upgraded), slog.Int("voters", remaining))
 	return false, l.Raft.StepDown(ctx)
 }

@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,9 +14,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/upgrade"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/migrate"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -155,5 +158,34 @@ func TestRefusalNamesOlderManagers(t *testing.T) {
 	wantTerm(t, l, r, true, "back up")
 	if err := upgrade.Refusal(r.View()); err != nil {
 		t.Errorf("after the migration: %v", err)
+	}
+}
+
+func TestLargeRecordsTakeSeveralEntries(t *testing.T) {
+	l, r := newLeader(t, 0, newer)
+	for i := range 40 {
+		record := &skepv1.GitRecord{Source: &skepv1.GitSource{Stack: fmt.Sprint("s", i)}, Status: &skepv1.GitStatus{Output: strings.Repeat("x", 100<<10)}}
+		put := func(tx *store.Tx) error {
+			return gitsource.Records().Put(tx, rand.Reader, record.GetSource().GetStack(), record)
+		}
+		if _, err := r.Update(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantTerm(t, l, r, true, "back up")
+}
+
+func TestDockerEngineIsNoOlderManager(t *testing.T) {
+	l, r := newLeader(t, 0, newer, newer, feature.LevelBase)
+	if _, err := r.Update(t.Context(), func(tx *store.Tx) error {
+		engine := model.Clone(tx.Snapshot().Node("m3"))
+		engine.Description.Engine.Plugins = nil
+		return tx.Update(engine)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	wantTerm(t, l, r, true, "back up")
+	if behind := upgrade.Overview(r.View()).GetWaitsFor(); len(behind) > 0 {
+		t.Errorf("the swarm waits for %q", behind)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // rotated secrets, unless the new value was introduced by the unsuccessful update itself.
 
 // refreshedVersion is the version of a previous spec that has been changed. No service has been written at this index of
-// the log, so older leaders, which restore the version with the spec, do not take existing tasks for up to date.
+// the log, so no existing task counts as up to date for it.
 const refreshedVersion = 1
 
 // RefreshPrevious points a service's previous spec at the current values of its secrets, and reports whether that

@@ -14,7 +14,7 @@ import (
 )
 
 // This file ends deployments, and keeps their results for the clients that follow them. These are in a resource of their
-// own, because leaders before 0.18.0 would run any record that has not failed.
+// own.
 
 // keptEnded is the number of results that are kept for a stack.
 const keptEnded = 4

@@ -15,9 +15,9 @@ func Supported(d *api.NodeDescription) bool { return LevelOf(d) >= LevelPrevious
 // Outdated reports whether a node runs a release of Skep before the previous one.
 func Outdated(d *api.NodeDescription) bool { return model.IsSkep(d) && !Supported(d) }
 
-// IsOlderManager reports whether a node is a manager that has described itself with a level below the given one.
+// IsOlderManager reports whether a node is a manager that runs Skep of a level below the given one.
 func IsOlderManager(n *api.Node, level Level) bool {
-	return Manages(n) && n.GetDescription().GetEngine() != nil && LevelOf(n.GetDescription()) < level
+	return Manages(n) && model.IsSkep(n.GetDescription()) && LevelOf(n.GetDescription()) < level
 }
 
 // VersionOf returns the version of Skep that a node runs.

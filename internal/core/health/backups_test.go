@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
@@ -64,7 +65,7 @@ func TestBackupProblems(t *testing.T) {
 			code: "backup-incomplete", text: "volume nfs of web.1 is not backed up",
 		},
 		"declared driver": {
-			last: recent, good: recent, test: recent, note: true, code: "backup-omits-volume", text: "volume nfs of service web is not backed up",
+			last: recent, good: recent, test: recent, note: true, code: problemcode.NotBackedUp, text: "volume nfs of service web is not backed up",
 			mount: &api.Mount{
 				Type: api.Mount_VOLUME, Source: "nfs", Target: "/nfs", VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: "nfs"}},
 			},
@@ -121,7 +122,7 @@ func TestBackupProblems(t *testing.T) {
 			problems := overview.GetDetails()
 			if tt.note {
 				problems = append(problems, slices.DeleteFunc(overview.GetNotes(), func(p *skepv1.Problem) bool {
-					return !strings.HasPrefix(p.GetCode(), "backup-")
+					return !strings.HasPrefix(p.GetCode(), "backup-") && p.GetCode() != problemcode.NotBackedUp
 				})...)
 			}
 			if tt.code == "" && len(problems) == 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// Parts of the messages in Docker's update status. Scripts match them, and so do leaders of earlier versions.
+// Parts of the messages in Docker's update status. Scripts match them.
 const (
 	inProgress       = "update in progress"
 	canaryInProgress = "canary in progress"

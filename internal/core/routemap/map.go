@@ -233,13 +233,13 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 	return r
 }
 
-// addOptions sets the fields that routers before 0.29.0 ignore.
+// addOptions sets the options of a route.
 func addOptions(r *skepv1.RoutedService, site routes.Site) {
 	r.Headers, r.Compress, r.Sticky = site.Headers, site.Compress, site.Sticky
 	if a := site.Auth; a.Enabled() {
 		r.Auth = &skepv1.ForwardAuth{Host: a.Host, Path: a.Path, Query: a.Query, Headers: a.Headers, Paths: a.Paths}
 		r.Tenant = site.Tenant
-		// An older router then refuses all paths: on unguarded ones, it would pass on forged identity headers.
+		// The router of an outdated worker then refuses all paths: on unguarded ones, it would pass on forged identity headers.
 		r.Authenticate = true
 	}
 	if site.AuthServer {

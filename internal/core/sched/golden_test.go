@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -181,6 +182,9 @@ func describeNode(t *testing.T, n *api.Node, options [][2]string) {
 		case "plugin":
 			kind, plugin, _ := strings.Cut(value, "/")
 			d.Engine.Plugins = append(d.Engine.Plugins, &api.PluginDescription{Type: kind, Name: plugin})
+			if plugin == model.SkepOverlay && d.GetEngine().GetLabels()[feature.LevelLabel] == "" {
+				d.Engine.Labels[feature.LevelLabel] = fmt.Sprint(feature.LevelNewest)
+			}
 		default:
 			t.Fatalf("nodes have no %q", o[0])
 		}

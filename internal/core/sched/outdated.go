@@ -6,9 +6,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // This file keeps new work off the nodes that are more than one release behind. They may ignore any part of it.
@@ -57,12 +58,21 @@ func (s *State) outdated(t *api.Task) filter {
 	}}
 }
 
-// sameSpec reports whether two tasks ask the same of a node.
+// sameSpec reports whether two tasks ask the same of a node. What changes without a restart does not count.
 func sameSpec(a, b *api.Task) bool {
-	options := func(t *api.Task) map[string]string {
-		labels := maps.Clone(t.GetServiceAnnotations().GetLabels())
-		maps.DeleteFunc(labels, func(key, _ string) bool { return !model.IsOwn(key) || key == workload.DefaultsLabel })
-		return labels
+	demands := func(t *api.Task) (*api.TaskSpec, map[string]string) {
+		spec, labels := specdiff.NormalTask(t.GetSpec()), t.GetServiceAnnotations().GetLabels()
+		spec.Placement, spec.Restart = nil, nil
+		if c := spec.GetContainer(); c != nil {
+			c.PullOptions = nil
+		}
+		options := map[string]string{}
+		for _, key := range containeropt.OptionLabels(labels) {
+			options[key] = labels[key]
+		}
+		return spec, options
 	}
-	return proto.Equal(a.GetSpec(), b.GetSpec()) && maps.Equal(options(a), options(b))
+	specA, optionsA := demands(a)
+	specB, optionsB := demands(b)
+	return proto.Equal(specA, specB) && maps.Equal(optionsA, optionsB)
 }

@@ -16,7 +16,7 @@ import (
 func levelSetting() Setting[*skepv1.SwarmLevel] {
 	return Setting[*skepv1.SwarmLevel]{
 		Kind:        model.LevelKind,
-		Description: "which kinds of records all managers know",
+		Description: "the version of the swarm's state",
 	}
 }
 

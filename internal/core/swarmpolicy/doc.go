@@ -2,6 +2,6 @@
 // rules, closed networks and egress rules. The policy file and all commands that change one of these read the model,
 // edit it, and write it back.
 //
-// The model is a list of entries in each section, and is stored in several records, which older versions read too.
+// The model is a list of entries in each section, and is stored in several records.
 // The package reads immutable snapshots or writes within a transaction, and keeps no state.
 package swarmpolicy

@@ -53,7 +53,7 @@ const (
 	Policy    Code = "policy"
 	Rollout   Code = "rollout"
 	Volume    Code = "volume"
-	// Other is also the code of a warning that arrives without one, as from Docker's API or an older leader.
+	// Other is also the code of a warning that arrives without one, as from Docker's API.
 	Other Code = "other"
 )
 

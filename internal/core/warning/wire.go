@@ -31,7 +31,7 @@ func AddToStep(step *skepv1.PlannedStep, list []Warning) {
 	}
 }
 
-// OfStep returns the warnings of a step. Those from a manager before 1.1.0 have the code Other.
+// OfStep returns the warnings of a step. Those that are only a text have the code Other.
 func OfStep(step *skepv1.PlannedStep) []Warning {
 	return Union(FromProto(step.GetWarningDetails()), List(Other, step.GetWarnings()...))
 }

@@ -37,7 +37,7 @@ type deployRequest struct {
 	fetched fetched
 	// accept lets it hide data. With force, it waits neither for an image nor for a migration.
 	accept, force, onlyPlans, skipBackup bool
-	// summaryID names its summary; "" if the swarm keeps none.
+	// summaryID names its summary.
 	summaryID string
 	// except names the services that it leaves as they are.
 	except []string

@@ -85,7 +85,7 @@ func NewAPI(cfg APIConfig) *API {
 		}),
 	}
 	a.Router = httpapi.NewRouter(httpapi.Config{
-		ServerVersion: cfg.Daemon.Facts().Version, Log: cfg.Log, Registerer: cfg.Registerer, Gate: a.authorizer.Gate,
+		ServerVersion: cfg.Daemon.Facts().Version, Log: cfg.Log, Registerer: cfg.Registerer, Gate: a.gate,
 	})
 	a.own = &skepapi.API{
 		Manager: cfg.Manager, Membership: cfg.Swarm, Images: images, Docker: a, Summary: a.summary,
@@ -105,6 +105,15 @@ func NewAPI(cfg APIConfig) *API {
 // ServeHTTP answers one request.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.Router.ServeHTTP(w, skepapi.WithoutVersion(r))
+}
+
+// gate authorizes a request, and notes which version of skep has sent it.
+func (a *API) gate(r *http.Request, route *httpapi.Route) (*http.Request, func(int, error), error) {
+	r, leave, err := a.authorizer.Gate(r, route)
+	if err == nil {
+		a.own.OlderClients.Note(r)
+	}
+	return r, leave, err
 }
 
 func (a *API) needs(ctx context.Context, pattern string) string {

@@ -21,14 +21,13 @@ import (
 	"github.com/skep-dev/skep/internal/edge/skepapi"
 )
 
-// sendAs sends an empty JSON object with a host and a user agent, and returns the status and the body of the response.
-func sendAs(t *testing.T, s *httptest.Server, method, path, host, agent string) (int, string) {
+// sendAs sends an empty JSON object with a user agent, and returns the status and the body of the response.
+func sendAs(t *testing.T, s *httptest.Server, method, path, agent string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, s.URL+path, strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Host = host
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("User-Agent", agent)
 	resp, err := s.Client().Do(req)
@@ -55,18 +54,22 @@ func serveSwarm(t *testing.T) (*daemon, *httptest.Server) {
 func TestOlderClientMayNotDeploy(t *testing.T) {
 	const goDefault = "Go-http-client/1.1"
 	_, s := serveSwarm(t)
+	if status, body := sendAs(t, s, "POST", "/skep/v1/plan", goDefault); status == http.StatusUpgradeRequired {
+		t.Errorf("a plan by another Go program: %s", body)
+	}
+	sendAs(t, s, "GET", "/_ping", "skep")
 	for _, path := range []string{"/plan", "/stacks/shop/deployment", "/stacks/shop/return", "/services/web/return"} {
-		if status, body := sendAs(t, s, "POST", "/skep/v1"+path, "skep", goDefault); status != http.StatusUpgradeRequired ||
+		if status, body := sendAs(t, s, "POST", "/skep/v1"+path, goDefault); status != http.StatusUpgradeRequired ||
 			!strings.Contains(body, "upgrade it to Skep 1.3.0") {
 			t.Errorf("%s by an older skep: %d %s", path, status, body)
 		}
-		for _, other := range [][2]string{{"skep", skepclient.UserAgent}, {"skep", "curl/8.5.0"}, {"localhost", goDefault}} {
-			if status, body := sendAs(t, s, "POST", "/skep/v1"+path, other[0], other[1]); status == http.StatusUpgradeRequired {
+		for _, other := range []string{skepclient.UserAgent, "curl/8.5.0"} {
+			if status, body := sendAs(t, s, "POST", "/skep/v1"+path, other); status == http.StatusUpgradeRequired {
 				t.Errorf("%s by %v: %s", path, other, body)
 			}
 		}
 	}
-	if status, body := sendAs(t, s, "GET", "/skep/v1/overview", "skep", goDefault); status != http.StatusOK {
+	if status, body := sendAs(t, s, "GET", "/skep/v1/overview", goDefault); status != http.StatusOK {
 		t.Errorf("the status for an older skep: %d %s", status, body)
 	}
 }
@@ -81,7 +84,7 @@ func TestRequestsBeforeMigration(t *testing.T) {
 		"GET /skep/v1/overview": false, "POST /skep/v1/backup/local": false, "POST /skep/v1/login": false, "POST /services/create": false,
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		status, body := sendAs(t, s, method, path, "localhost", "curl/8.5.0")
+		status, body := sendAs(t, s, method, path, "curl/8.5.0")
 		if got := status == http.StatusServiceUnavailable && strings.Contains(body, "the swarm is being upgraded"); got != isRefused {
 			t.Errorf("%s: %d %s", request, status, body)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
 
-// API serves Skep's own endpoints of one daemon. Its fields are its dependencies; it has no state.
+// API serves Skep's own endpoints of one daemon. Apart from OlderClients, it has no state.
 type API struct {
 	// Manager, Membership and Images must be set.
 	Manager    cluster.Manager
@@ -23,6 +23,8 @@ type API struct {
 	Docker http.Handler
 	// Summary returns the audit summary of any route of that API, or "".
 	Summary func(pattern string) string
+	// OlderClients must be told of all requests, also those for Docker's API.
+	OlderClients OlderClients
 	// The following may be nil. Their endpoints then refuse.
 	Audit    *audit.Log
 	Backups  Backups

@@ -26,6 +26,9 @@ Other programs use HTTP. A failed request returns a JSON object with a ` + "`mes
 
     curl --unix-socket /run/skep/skep.sock http://skep/skep/v1/overview
 
+During an [upgrade](../operate/upgrade.md#mixed-versions), an upgraded manager refuses most changes with status 503 until the
+state is migrated. The Go client sends changes to the same endpoints below /skep/v1.3, which older daemons lack.
+
 In the tables, **role** is the minimum [role](../operate/access.md) of the caller, and **scoped** says whether users who
 are limited to some stacks may call the route. Managers serve all routes, and workers those marked *any node*. The paths
 below ` + "`/skep/v1/ui/`" + ` belong to the [web UI](../use/browser.md).

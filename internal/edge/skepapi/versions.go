@@ -27,18 +27,12 @@ func (a *API) checkingVersions(e Endpoint) httpapi.Handler {
 				return err
 			}
 		}
-		if e.Deploys && isOlderClient(r) {
+		if e.Deploys && a.OlderClients.Sent(r) {
 			return httpapi.Errorf(http.StatusUpgradeRequired, "this client is older than the swarm, and lacks its checks for deployments "+
 				"and rollbacks: upgrade it to Skep %s or later. For a git stack, upgrade the node of its job", feature.NewestVersion)
 		}
 		return e.Handler(w, r)
 	}
-}
-
-// isOlderClient reports whether a request comes from the package client of an earlier release, and so from an older skep.
-// That states no version, but has Go's user agent and a host of its own.
-func isOlderClient(r *http.Request) bool {
-	return r.Host == "skep" && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 }
 
 // WithoutVersion removes the release from the path of a request that names this one.

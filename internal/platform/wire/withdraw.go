@@ -10,7 +10,6 @@ import (
 const keyWithdraw = "skep-withdraw"
 
 // AsWithdrawal marks a call of Presence.Leave, so that the leader removes the caller if it has never had a session.
-// Older leaders refuse the call, because it names no session.
 func AsWithdrawal(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, keyWithdraw, "true")
 }

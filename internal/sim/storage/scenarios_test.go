@@ -555,6 +555,7 @@ func TestLostNode(t *testing.T) {
 		u.change("n1", cut)
 		u.deploy(pinned(serviceSpec("db", 1, optOut, "data"), "n2"), pinned(serviceSpec("app", 1, optOut, "logs"), "n3"), serviceSpec("web", 0, nil, "data:ro", "logs:ro"))
 		u.loseNode("n1")
+		u.deploy(pinned(serviceSpec("db", 1, nil, "data"), "n2"), pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
 		u.deploy(serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.wantOn("web")
 		// The constraints of the writers allow no move.

@@ -71,7 +71,7 @@ func (a *Agent) ReferencedImages(ctx context.Context, names []string) ([]string,
 	defer cancel()
 	resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Digests: names, Referenced: true})
 	if err == nil && !resp.GetReferenced() || status.Code(err) == codes.Unimplemented {
-		return nil, model.Errorf(model.Unimplemented, "the leader runs an older version of Skep: upgrade all managers first")
+		return nil, model.Errorf(model.Unimplemented, "the leader runs Docker Engine or an outdated Skep, and does not say which images it needs")
 	}
 	return resp.GetDigests(), wire.FromStatus(err)
 }

@@ -124,7 +124,7 @@ refuse service shop_taken; service shop_taken already exists and does not belong
 	for _, want := range []string{
 		"keep network shop_default; the network stays as it is",
 		"update secret shop_key; content version 1>version 2",
-		"keep service shop_web; not checked",
+		"update service shop_web; image web:1>web:2",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)

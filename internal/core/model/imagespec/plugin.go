@@ -12,8 +12,7 @@ import (
 
 // PluginRuntime is the volume driver that marks a service with Docker's runtime "plugin". Such a service is stored as a
 // container whose image is the plugin, so that registry logins, signature rules and redaction apply to it. Its only
-// mount has this driver, which keeps it off nodes that do not list the driver and requires an administrator, also with
-// an older leader.
+// mount has this driver, which keeps it off nodes that do not list the driver and requires an administrator.
 const PluginRuntime = "skep-plugin"
 
 // Plugin is what a service with the runtime "plugin" installs on its nodes.

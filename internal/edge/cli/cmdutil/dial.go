@@ -13,6 +13,7 @@ import (
 	"github.com/docker/go-connections/tlsconfig"
 	"github.com/moby/moby/client"
 
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 	"github.com/skep-dev/skep/internal/platform/buildsecrets"
 )
@@ -83,7 +84,7 @@ func withTransport(t *http.Transport) client.Opt {
 }
 
 func newClient(host string, opts ...client.Opt) (*client.Client, error) {
-	c, err := client.New(append(opts, client.WithUserAgent("skep"), client.WithHTTPRequestHook(buildsecrets.AddHeader))...)
+	c, err := client.New(append(opts, client.WithUserAgent(skepclient.UserAgent), client.WithHTTPRequestHook(buildsecrets.AddHeader))...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", host, err)
 	}

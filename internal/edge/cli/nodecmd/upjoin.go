@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -20,7 +21,7 @@ func join(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptions, ma
 	if !o.firewallDecided() && portsClosed(ctx, a, o.daemon.DataRoot) {
 		headers[nodespec.StayUnreachableHeader] = "true"
 	}
-	joiner, err := client.New(client.WithHost(c.DaemonHost()), client.WithHTTPHeaders(headers), client.WithUserAgent("skep"))
+	joiner, err := client.New(client.WithHost(c.DaemonHost()), client.WithHTTPHeaders(headers), client.WithUserAgent(skepclient.UserAgent))
 	if err != nil {
 		return err
 	}

@@ -369,15 +369,14 @@ func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
 	}
 }
 
-// printLevel prints which managers hold back newer record kinds, as during a rolling upgrade.
+// printLevel prints the swarm's feature level, and the managers that are not upgraded yet.
 func printLevel(a *cmdutil.App, l *skepv1.LevelOverview) {
 	switch {
 	case l == nil:
-	case l.GetLevel() >= l.GetNewest():
+	case len(l.GetWaitsFor()) == 0:
 		a.Infof("Level      %d, supported by all managers", l.GetLevel())
 	default:
-		a.Infof("Level      %d; %d once these managers are upgraded or removed: %s", l.GetLevel(), l.GetNewest(),
-			strings.Join(l.GetWaitsFor(), ", "))
+		a.Infof("Level      %d; these managers are not upgraded to %d: %s", l.GetLevel(), l.GetNewest(), strings.Join(l.GetWaitsFor(), ", "))
 	}
 }
 

@@ -3,14 +3,13 @@ package upgrade
 import (
 	"fmt"
 	"strings"
+
+	"github.com/skep-dev/skep/internal/core/feature"
 )
 
-// previousRelease is the oldest version whose managers can be upgraded to a later one at a time.
-const previousRelease = "1.2.0"
-
-// isAfterPrevious reports whether a version is later than previousRelease and its patches.
+// isAfterPrevious reports whether a version is later than feature.PreviousVersion and its patches.
 func isAfterPrevious(version string) bool {
-	v, previous := parse(version), parse(previousRelease)
+	v, previous := parse(version), parse(feature.PreviousVersion)
 	return v.Major > previous.Major || v.Major == previous.Major && v.Minor > previous.Minor
 }
 
@@ -30,7 +29,7 @@ func CheckPath(target string, nodes []Node) error {
 		if n.Manager && isAfterPrevious(n.Version) {
 			return nil
 		}
-		if n.Manager && compare(number(n.Version), previousRelease) < 0 {
+		if n.Manager && compare(number(n.Version), feature.PreviousVersion) < 0 {
 			tooOld = append(tooOld, fmt.Sprintf("%s (%s)", n.Name, n.Version))
 		}
 	}
@@ -40,7 +39,7 @@ func CheckPath(target string, nodes []Node) error {
 	return fmt.Errorf("only a swarm of Skep %[1]s can be upgraded to %[2]s one server at a time, and these managers are older: %[3]s. "+
 		"Nothing was changed\n"+
 		"first run this command with the release %[1]s, or install %[2]s on all nodes at the same time; containers keep running",
-		previousRelease, target, strings.Join(tooOld, ", "))
+		feature.PreviousVersion, target, strings.Join(tooOld, ", "))
 }
 
 // DowngradeLimit says until when the nodes of a plan can return to their version.
@@ -54,11 +53,19 @@ func DowngradeLimit(steps []Step, target string) string {
 	}
 	text := "The swarm migrates its state as soon as the upgraded managers form a quorum and no older manager is reachable, " +
 		"even if you leave one out. " + wayBack
-	var staying []string
+	var staying, outdated []string
 	for _, s := range steps {
-		if s.Manager && s.Action == Omit {
+		switch {
+		case s.Action != Omit:
+		case s.Manager:
 			staying = append(staying, s.Name)
+		case !s.Engine && compare(number(s.Version), feature.PreviousVersion) < 0:
+			outdated = append(outdated, s.Name)
 		}
+	}
+	if len(outdated) > 0 {
+		text += " Workers older than " + feature.PreviousVersion + " then get no new tasks and make no backups: upgrade " +
+			strings.Join(outdated, ", ") + " too."
 	}
 	if len(staying) > 0 {
 		text += " Until it has migrated, the swarm refuses deployments: upgrade " + strings.Join(staying, ", ") + " too."

@@ -21,7 +21,6 @@ const (
 	challengeProtocol = "acme-tls/1"
 	// challengePath precedes the token of an HTTP-01 challenge (RFC 8555).
 	challengePath = "/.well-known/acme-challenge/"
-	maxTokenBytes = 256
 )
 
 func (p *Proxy) tlsConfig() *tls.Config {
