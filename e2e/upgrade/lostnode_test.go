@@ -22,7 +22,10 @@ func TestUpgradeProtectsData(t *testing.T) {
 	wantSameTasks(t, s.Swarm, tasks, "db")
 
 	s.lose(t, "w1")
-	s.WantWaiting(t, "db", "w1")
+	harness.Eventually(t, time.Minute, "db waits for its data", func() error {
+		return harness.Contains(s.Docker(t, "m1", "service", "ps", "--no-trunc", "db"), "its data is on node w1")
+	})
+	s.WantRunning(t, "m1", "db", 0, time.Second)
 	s.Dev(t, "start", "w1")
 	s.wantMarks(t, "db", "w1 db")
 

@@ -119,7 +119,7 @@ func upgradeAllAndKillLeader(t *testing.T, s *servers) {
 		}
 		return nil
 	})
-	s.shells[leader].Run(t, `kill -KILL "$(cat /run/skep/skep.pid)"`)
+	s.shells[leader].Run(t, `kill -KILL "$(head -n1 /run/skep/skep.pid)"`)
 	harness.Eventually(t, time.Minute, "the other managers have migrated the state", func() error {
 		_, err := s.Skep(t, "m2", "env", "set", "unused", "NAME=value")
 		return err
