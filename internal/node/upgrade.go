@@ -18,7 +18,8 @@ func (c *Config) needsMigration(s *store.Snapshot) bool {
 // newPreparation returns the function that begins each term of a manager.
 func (m *member) newPreparation(role *managerRole) func(context.Context) (bool, error) {
 	leader := &upgrade.Leader{Raft: role.replica, Log: role.log, BackUp: func(ctx context.Context) {
-		m.cfg.backups.BeforeMigration(role.replica.View().Index(), m.keys.KEK(), func() ([]byte, error) { return role.backup(ctx, m.cfg.Version) })
+		archive := func() ([]byte, error) { return role.backup(ctx, m.cfg.Version) }
+		m.cfg.backups.BeforeMigration(role.replica.View().Index(), m.keys.KEK(), archive)
 	}}
 	return func(ctx context.Context) (bool, error) {
 		if !m.cfg.needsMigration(role.replica.View()) {

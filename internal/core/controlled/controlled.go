@@ -1,5 +1,5 @@
-// Package controlled says which labels of a service the leader's controllers, its scheduler or the routers act on. It has no
-// state.
+// Package controlled says which labels of a service the leader's controllers, its scheduler or the routers act on. It
+// has no state.
 package controlled
 
 import (

@@ -176,9 +176,9 @@ func (e *evaluation) backendNotes(site routes.Site, info *skepv1.RouteInfo) []st
 // explainRouters counts the nodes that serve a site, and names the others.
 func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings *skepv1.HTTPSSettings, site routes.Site) {
 	var failed Groups
-	sites := []routes.Site{site}
+	networks := e.siteNetworks([]routes.Site{site})
 	for _, n := range e.routingNodes(settings) {
-		text, _ := e.routerFault(n, sites, e.siteNetworks(sites))
+		text, _ := e.routerFault(n, networks)
 		if isDown(n) {
 			text = "is down with its node"
 		}

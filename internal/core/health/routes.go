@@ -153,7 +153,7 @@ func routerProblems(e *evaluation) []*skepv1.Problem {
 	var failed Groups
 	networks := e.siteNetworks(sites)
 	for _, n := range nodes {
-		if text, since := e.routerFault(n, sites, networks); text != "" && e.nodeHealth(n) != Unknown && !isDown(n) && e.lasted(since, Grace) {
+		if text, since := e.routerFault(n, networks); text != "" && e.nodeHealth(n) != Unknown && !isDown(n) && e.lasted(since, Grace) {
 			failed.Add(text, model.NodeName(n), since)
 		}
 	}
@@ -192,9 +192,9 @@ func (e *evaluation) siteNetworks(sites []routes.Site) (list []siteNetwork) {
 	return list
 }
 
-// routerFault returns why the router on a node does not serve all the sites, as a phrase to follow its name, and since
+// routerFault returns why the router on a node does not serve every network, as a phrase to follow its name, and since
 // when. It returns "" if the router does.
-func (e *evaluation) routerFault(n *api.Node, sites []routes.Site, networks []siteNetwork) (text string, since time.Time) {
+func (e *evaluation) routerFault(n *api.Node, networks []siteNetwork) (text string, since time.Time) {
 	if report := e.Observed.GetReports()[n.GetId()]; report.GetRouterError() != "" {
 		text = "has a fault: " + report.GetRouterError()
 		if e.State.Scoped() { // the error may name another team's network

@@ -11,7 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
-// versionProblems reports the managers that are too old to take part in raft, and the workers that are too old for new tasks.
+// versionProblems reports the managers that are too old to take part in raft, and the workers that are too old for new
+// tasks.
 func versionProblems(e *evaluation) []*skepv1.Problem {
 	var managers, workers Groups
 	level := e.State.Level()

@@ -1,5 +1,5 @@
-// Package phrase puts counts and lists of names into the words of a message. It keeps no state, and leaves the order and the
-// quoting of names to the caller.
+// Package phrase puts counts and lists of names into the words of a message. It keeps no state, and leaves the order
+// and the quoting of names to the caller.
 package phrase
 
 import (

@@ -1,5 +1,5 @@
-// Package releasedefaults sets the label by which a deployment gives a service its defaults. Acting on a default is left to the
-// package of its feature. The functions are pure.
+// Package releasedefaults sets the label by which a deployment gives a service its defaults. Acting on a default is
+// left to the package of its feature. The functions are pure.
 package releasedefaults
 
 import (

@@ -152,8 +152,6 @@ func (w *world) want(t *skepv1.VolumeTransfer, at transfers.Times, want transfer
 	}
 }
 
-func unlabeled(s *api.ServiceSpec) { s.Annotations.Labels = nil }
-
 func reserving(bytes int64) func(*api.ServiceSpec) {
 	return func(s *api.ServiceSpec) {
 		s.Task.Resources = &api.ResourceRequirements{Reservations: &api.Resources{MemoryBytes: bytes}}

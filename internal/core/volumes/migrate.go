@@ -115,8 +115,8 @@ func holdIn(text string) *skepv1.VolumeHold {
 	return hold
 }
 
-// ConvertSlots replaces the records of slots by those of volumes, until the transaction has about limit changes. It reports
-// whether it has finished.
+// ConvertSlots replaces the records of slots by those of volumes, until the transaction has about limit changes. It
+// reports whether it has finished.
 func ConvertSlots(tx *store.Tx, random io.Reader, limit int) (done bool, _ error) {
 	rs := open(tx.Snapshot())
 	slots := slotRecords().List(rs.s, "")

@@ -19,8 +19,8 @@ const (
 	InputsDiffer Code = "inputs-differ"
 	// DataDiscarded is for the files in an anonymous volume of a service whose backups have an empty volume in their place.
 	DataDiscarded Code = "data-discarded"
-	// VariableReplaced is for a service that still runs with the value of its env file, such as the password of its database, and
-	// gets a stored one.
+	// VariableReplaced is for a service that still runs with the value of its env file, such as the password of its
+	// database, and gets a stored one.
 	VariableReplaced Code = "variable-replaced"
 )
 

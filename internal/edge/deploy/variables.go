@@ -47,8 +47,8 @@ func predatesStoredEnvFiles(s *skepv1.ServiceEnvironment) bool {
 	return s.GetCreatedLevel() < levelOfVersion11
 }
 
-// warnOfOverrides names the variables in which a service still runs with the value of its env file, and is about to get the
-// stored one. That needs consent, since the stored value may be a password that the service's data does not have.
+// warnOfOverrides names the variables in which a service still runs with the value of its env file, and is about to get
+// the stored one. That needs consent, since the stored value may be a password that the service's data does not have.
 func (p *Deployment) warnOfOverrides(ctx context.Context, s compose.Service) error {
 	before := p.ready[s.Key].before
 	if before == nil || before.Spec.TaskTemplate.ContainerSpec == nil {

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/client"
-
 	"github.com/skep-dev/skep/internal/control/upgrade"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/httpapi"

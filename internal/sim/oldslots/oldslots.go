@@ -13,7 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// Put stores the records of slots as Skep before 0.19.0 did, and migrates them. Slots that share a volume must be in one call.
+// Put stores the records of slots as Skep before 0.19.0 did, and migrates them. Slots that share a volume must be in
+// one call.
 func Put(tx *store.Tx, slots ...*skepv1.SlotVolumes) error {
 	records := store.Collection[*skepv1.SlotVolumes]{Kind: model.SlotVolumesKind}
 	for _, slot := range slots {

@@ -100,6 +100,7 @@ func formatValue(field protoreflect.FieldDescriptor, value protoreflect.Value) s
 		if value.String() == "" || strings.ContainsAny(value.String(), " \n") {
 			return fmt.Sprintf("%q", value.String())
 		}
+	default:
 	}
 	return value.String()
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // DefaultsLabel gives a service the defaults that change the meaning of a Docker spec: starting first, and growing restart
-// delays. Deployments set it. Its value ends with StopFirstSuffix if the files ask for that order: a stored spec cannot tell
-// it from no order.
+// delays. Deployments set it. Its value ends with StopFirstSuffix if the files ask for that order: a stored spec cannot
+// tell it from no order.
 //
 // The label is no part of a revision. Gaining or losing it replaces no task.
 const DefaultsLabel = "skep.deploy-defaults"

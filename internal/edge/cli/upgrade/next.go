@@ -130,7 +130,8 @@ func (v View) faultOf(n Node) string {
 	return ""
 }
 
-// isLeftBehind reports whether a node may be a manager that the others have migrated without. Only its upgrade brings it back.
+// isLeftBehind reports whether a node may be a manager that the others have migrated without. Only its upgrade brings
+// it back.
 func (v View) isLeftBehind(n Node) bool {
 	isUpgradedManager := func(other Node) bool { return other.Manager && !other.Engine && other.Version == v.Target }
 	isOldManager := n.Manager && compare(n.Version, v.Target) < 0

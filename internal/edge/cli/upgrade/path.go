@@ -13,8 +13,8 @@ func isAfterPrevious(version string) bool {
 	return v.Major > previous.Major || v.Major == previous.Major && v.Minor > previous.Minor
 }
 
-// CheckPath fails if a swarm is too old to be upgraded one server at a time. An upgrade that has reached a manager may always
-// be completed.
+// CheckPath fails if a swarm is too old to be upgraded one server at a time. An upgrade that has reached a manager may
+// always be completed.
 func CheckPath(target string, nodes []Node) error {
 	if !isAfterPrevious(target) {
 		return nil
