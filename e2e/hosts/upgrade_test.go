@@ -62,7 +62,7 @@ func TestUpgrade(t *testing.T) {
 
 	const oldVersion = "' " + harness.PreviousVersion + "'"
 	upgrade := "skep nodes upgrade --from " + release + " ssh://root@server"
-	t.Log(laptop.Run(t, upgrade+"{1..3} --plan", "when the last manager, server1, is upgraded", "it was not given, and stays old"))
+	t.Log(laptop.Run(t, upgrade+"{1..3} --plan", "restore the pre-upgrade backup", "it was not given, and stays old"))
 	laptop.Run(t, "! "+upgrade+"{1..4} --yes", "give --unlock-key")
 	laptop.Run(t, "! "+upgrade+"{1..4} --yes --unlock-key /root/wrong", "not the swarm's unlock key")
 	laptop.Run(t, "! "+upgrade+"{1..4} --unlock-key /root/key", "nothing was changed")
