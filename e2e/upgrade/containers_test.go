@@ -31,27 +31,33 @@ func TestUpgradeKeepsContainers(t *testing.T) {
 	before := processes()
 
 	s.upgradeTogether(t)
-	if err := os.RemoveAll(installed); err != nil {
+	err := os.RemoveAll(installed)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if now := processes(); now != before {
+	now := processes()
+	if now != before {
 		t.Errorf("the containers are\n%s\nand were\n%s", now, before)
 	}
-	if secret := s.ExecInTask(t, "m1", "web", "cat", "/run/secrets/word"); secret != "a secret" {
+	secret := s.ExecInTask(t, "m1", "web", "cat", "/run/secrets/word")
+	if secret != "a secret" {
 		t.Errorf("the secret is %q", secret)
 	}
 	s.ExecInTask(t, "m1", "web", "/bin/testapp", "get", "http://web/")
-	if log := s.Docker(t, "m1", "logs", "plain"); !strings.Contains(log, "line ") {
+	log := s.Docker(t, "m1", "logs", "plain")
+	if !strings.Contains(log, "line ") {
 		t.Errorf("the log is %q", log)
 	}
 	s.Docker(t, "m1", "restart", "plain")
-	if file := s.Docker(t, "m1", "exec", "plain", "cat", "/own/file"); file != "kept" {
+	file := s.Docker(t, "m1", "exec", "plain", "cat", "/own/file")
+	if file != "kept" {
 		t.Errorf("the volume has %q", file)
 	}
 	s.Docker(t, "m1", "rm", "--force", "plain")
 	s.Docker(t, "m1", "service", "rm", "web")
 	harness.Eventually(t, time.Minute, "the old containers are gone", func() error {
-		if left := s.Docker(t, "m1", "ps", "--all", "--quiet"); left != "" {
+		left := s.Docker(t, "m1", "ps", "--all", "--quiet")
+		if left != "" {
 			return harness.Unexpected(left, nil)
 		}
 		return nil

@@ -58,12 +58,14 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 	rowsUpTo := func(t *testing.T, id int) int {
 		t.Helper()
 		query := fmt.Sprint("SELECT count(*) FROM entries WHERE id <= ", id)
-		return number(t, s.ExecInTask(t, "m1", "ledger_db", "sh", "-c", "until pg_isready -q; do sleep 0.1; done; psql -At ledger -c '"+query+"'"))
+		script := "until pg_isready -q; do sleep 0.1; done; psql -At ledger -c '" + query + "'"
+		return number(t, s.ExecInTask(t, "m1", "ledger_db", "sh", "-c", script))
 	}
 	afterBackup := lastStored(t)
 
 	return scenario{name: "database", upgraded: func(t *testing.T) {
-		if failures := s.ExecInTask(t, "m1", "ledger_writer", "cat", "/tmp/errors"); failures != "" {
+		failures := s.ExecInTask(t, "m1", "ledger_writer", "cat", "/tmp/errors")
+		if failures != "" {
 			t.Errorf("writes have failed:\n%s", failures)
 		}
 		last := lastStored(t)
@@ -74,7 +76,8 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 		}
 
 		project.Sh(t, "skep scale ledger_writer=0; skep backup now; skep volume restore ledger_data")
-		if restored := rowsUpTo(t, last); restored == 0 || restored > afterBackup+1 {
+		restored := rowsUpTo(t, last)
+		if restored == 0 || restored > afterBackup+1 {
 			t.Errorf("the restored database has %d rows, want those of the backup: at most %d", restored, afterBackup+1)
 		}
 	}}

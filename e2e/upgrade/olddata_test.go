@@ -38,7 +38,8 @@ func TestUpgradeKeepsDataOfV1(t *testing.T) {
 	s.ExecInSlots(t, "db", 1, "echo db >/data/mark")
 	s.Docker(t, "m1", "service", "update", "--detach", "--no-resolve-image", "--label-add", "skep.standby=1h", "db")
 	harness.Eventually(t, time.Minute, "there is a standby copy", func() error {
-		if out := s.withOldClient(t, "explain db"); !hasStandby.MatchString(out) {
+		out := s.withOldClient(t, "explain db")
+		if !hasStandby.MatchString(out) {
 			return harness.Unexpected(out, nil)
 		}
 		return nil

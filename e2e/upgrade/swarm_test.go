@@ -34,7 +34,8 @@ func (s *swarm) stop(t *testing.T, node string) {
 	if pid <= 0 {
 		t.Fatalf("the daemon of %s does not run", node)
 	}
-	if err := unix.Kill(pid, unix.SIGTERM); err != nil {
+	err := unix.Kill(pid, unix.SIGTERM)
+	if err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, time.Minute, "the daemon of "+node+" stops", func() error {

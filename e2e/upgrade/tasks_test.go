@@ -21,7 +21,8 @@ func taskIDs(t *testing.T, s *harness.Swarm, services ...string) []string {
 
 func wantSameTasks(t *testing.T, s *harness.Swarm, before []string, services ...string) {
 	t.Helper()
-	if now := taskIDs(t, s, services...); !slices.Equal(now, before) {
+	now := taskIDs(t, s, services...)
+	if !slices.Equal(now, before) {
 		t.Errorf("the tasks of %q are %q, and were %q", services, now, before)
 	}
 }

@@ -67,7 +67,8 @@ func testUpgrade(t *testing.T, s *servers, finish func(*testing.T, *servers)) {
 	if err != nil || len(old) > 0 {
 		t.Fatalf("the nodes %q are not upgraded: %v", old, err)
 	}
-	if diff := cmp.Diff(containers, s.applicationContainers(t)); diff != "" {
+	diff := cmp.Diff(containers, s.applicationContainers(t))
+	if diff != "" {
 		t.Errorf("the containers have changed (-before +after):\n%s", diff)
 	}
 	stopTraffic()

@@ -84,7 +84,8 @@ func namesByID(s *store.Snapshot) *strings.Replacer {
 }
 
 func nameOf(o model.Object) string {
-	if n, ok := o.(*api.Node); ok {
+	n, ok := o.(*api.Node)
+	if ok {
 		return n.GetDescription().GetHostname()
 	}
 	return model.NameOf(o)

@@ -72,7 +72,8 @@ func startManager(t *testing.T, dataRoot, ip string, now time.Time) *manager {
 	}
 	var daemon sync.WaitGroup
 	daemon.Go(func() {
-		if err := node.Run(ctx, cfg); err != nil && !errors.Is(err, context.Canceled) {
+		err := node.Run(ctx, cfg)
+		if err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("the daemon has ended: %v", err)
 		}
 	})

@@ -30,7 +30,8 @@ func TestMigrate(t *testing.T) {
 		after := migrateAll(t, before, info.CreatedAt)
 		r.wantGolden(t, "migrated.txt", changedLines(listObjects(before), listObjects(after)))
 
-		if diff := cmp.Diff(specsAndTasks(before), specsAndTasks(after), protocmp.Transform()); diff != "" {
+		diff := cmp.Diff(specsAndTasks(before), specsAndTasks(after), protocmp.Transform())
+		if diff != "" {
 			t.Errorf("the migration has changed specs or tasks (-before +after):\n%s", diff)
 		}
 		for service := range after.Services() {
@@ -51,11 +52,13 @@ func TestInterruptedMigration(t *testing.T) {
 			}
 			s = reload(t, migrateOnce(t, s, info.CreatedAt, 1))
 			got := migrateAll(t, s, info.CreatedAt)
-			if diff := cmp.Diff(listObjects(want), listObjects(got)); diff != "" {
+			diff := cmp.Diff(listObjects(want), listObjects(got))
+			if diff != "" {
 				t.Fatalf("after a failure at entry %d (-want +got):\n%s", entries, diff)
 			}
 		}
-		if diff := cmp.Diff(payloads(want), payloads(s), protocmp.Transform()); diff != "" {
+		diff := cmp.Diff(payloads(want), payloads(s), protocmp.Transform())
+		if diff != "" {
 			t.Errorf("small entries give other records (-want +got):\n%s", diff)
 		}
 	})

@@ -35,7 +35,8 @@ func describeRecord(r *api.Resource) []string {
 	if err != nil {
 		return []string{name + " has the unknown type " + r.GetPayload().GetTypeUrl()}
 	}
-	if chunk, ok := payload.(*skepv1.EventChunk); ok {
+	chunk, ok := payload.(*skepv1.EventChunk)
+	if ok {
 		var lines []string
 		for _, event := range chunk.GetEvents() {
 			lines = append(lines, fmt.Sprintf("event %03d %s", event.GetId(), event.GetType()))

@@ -117,7 +117,8 @@ func (r release) wantGolden(t *testing.T, name string, lines []string) {
 
 func wantLines(t *testing.T, what string, want, got []string) {
 	t.Helper()
-	if diff := cmp.Diff(want, got); diff != "" {
+	diff := cmp.Diff(want, got)
+	if diff != "" {
 		t.Errorf("%s (-want +got):\n%s", what, diff)
 	}
 }
