@@ -64,9 +64,12 @@ func TestBackupBeforeUpgrade(t *testing.T) {
 			w.await("the nodes are ready", time.Minute, w.nodesReady)
 		}
 		for _, m := range w.machines {
-			restart(m, "0.0.1+sim")
-			restart(m, "0.0.1+sim")
+			restart(m, "9.0.1+sim")
+			restart(m, "9.0.1+sim")
 		}
+		// A downgrade after the migration fails. The state that it leaves is no pre-upgrade state.
+		w.check(os.WriteFile(filepath.Join(w.machines[0].dir, "data", "version"), []byte("1.2.0+31f97def\n"), 0o600))
+		restart(w.machines[0], "9.0.1+sim")
 		if files := backedUp(t, filepath.Join(w.machines[3].dir, "data", "backups"), "*"); len(files) > 0 {
 			t.Errorf("a worker has backups: %q", files)
 		}

@@ -153,7 +153,7 @@ func (m *machine) start() {
 			DataRoot: data, ExecRoot: exec,
 			Listeners: []net.Listener{listen}, Network: m.w.net.Host(m.ip),
 			AdvertiseAddr: m.ip, ListenAddr: m.ip + ":2377",
-			Hostname: m.name, Version: cmp.Or(m.version, "0.0.0+sim"), Engine: m.runtime(), Log: m.log(), Clock: m.clock.now, Backups: m.backups,
+			Hostname: m.name, Version: cmp.Or(m.version, "9.0.0+sim"), Engine: m.runtime(), Log: m.log(), Clock: m.clock.now, Backups: m.backups,
 			Level: m.level, Leases: m.keeper, CPUSeconds: m.cpuSeconds, ShareLayers: true,
 		})
 		release() // before done is signaled, since the next daemon may start immediately

@@ -16,8 +16,10 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 	"github.com/skep-dev/skep/internal/platform/checks"
@@ -120,11 +122,12 @@ func (b *AutoBackups) BeforeUpgrade(raftDir string, keys *keystore.Store, kek []
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		b.Log.Warn("cannot read the version that last used the data root", slog.Any("error", err))
 	}
-	if strings.TrimSpace(string(was)) == b.Version {
+	previous := strings.TrimSpace(string(was))
+	if previous == b.Version {
 		return
 	}
 	if raftstore.Exists(raftDir) {
-		b.saveBeforeUpgrade(kek, func() ([]byte, uint64, error) { return b.encodeStored(raftDir, keys, kek) })
+		b.saveBeforeUpgrade(kek, func() ([]byte, uint64, error) { return b.encodeStored(raftDir, previous, keys, kek) })
 	}
 	b.RecordVersion()
 }
@@ -149,6 +152,9 @@ func (b *AutoBackups) saveBeforeUpgrade(kek []byte, encode func() ([]byte, uint6
 	var file string
 	begin := time.Now()
 	data, index, err := encode()
+	if errors.Is(err, errAlreadyMigrated) {
+		return
+	}
 	if err == nil {
 		file, err = b.putLocally(data, kek)
 	}
@@ -172,8 +178,12 @@ func (b *AutoBackups) RecordVersion() {
 	}
 }
 
-// encodeStored returns a backup of the raft log on disk, and its raft index.
-func (b *AutoBackups) encodeStored(raftDir string, keys *keystore.Store, kek []byte) ([]byte, uint64, error) {
+// errAlreadyMigrated means that the previous version could not restore the state, as after a downgrade that came too late.
+// A backup of it would displace those that it can restore.
+var errAlreadyMigrated = errors.New("the state is too new for the previous version")
+
+// encodeStored returns a backup of the raft log on disk, and its raft index. previous is the version that ran before.
+func (b *AutoBackups) encodeStored(raftDir, previous string, keys *keystore.Store, kek []byte) ([]byte, uint64, error) {
 	_, deks, err := keys.Keys(kek)
 	if err != nil {
 		return nil, 0, err
@@ -184,6 +194,9 @@ func (b *AutoBackups) encodeStored(raftDir string, keys *keystore.Store, kek []b
 	}
 	if len(state.GetStore().GetClusters()) == 0 {
 		return nil, 0, model.Errorf(model.NotFound, "the raft log has no swarm yet")
+	}
+	if feature.IsEarlierRelease(previous) && store.CheckState(state, feature.LevelPrevious) != nil {
+		return nil, 0, errAlreadyMigrated
 	}
 	data, err := statebackup.Encode(statebackup.Info{
 		ClusterID: state.GetStore().GetClusters()[0].GetId(), Index: index, CreatedAt: time.Now(), Version: b.Version,
