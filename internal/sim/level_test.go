@@ -123,6 +123,10 @@ func TestOlderManagerLeads(t *testing.T) {
 			return nil
 		})
 		w.await("status names it", time.Minute, w.names("on manager "+last.name+" is too old"))
+		w.sleep(30 * time.Second)
+		if w.names("port 2377")() == nil {
+			w.t.Error("status blames the network")
+		}
 		w.upgrade(last)
 		w.wantSame("the upgrade", before)
 		w.await("nothing is wrong", time.Minute, w.allClear)
@@ -166,6 +170,7 @@ func TestOutdatedWorker(t *testing.T) {
 		w.initSwarm(1)
 		worker := w.machines[1]
 		w.createOn(worker, service("web", 1))
+		db := w.createOn(worker, database("db"))
 		before := w.ids()
 		worker.replaceProgram(feature.LevelPrevious - 1)
 		w.await("status names it", time.Minute, w.names("on worker "+worker.name+" is too old"))
@@ -173,6 +178,8 @@ func TestOutdatedWorker(t *testing.T) {
 		w.mustCreate(service("new", 4))
 		w.await("new tasks avoid it", time.Minute, w.converged)
 		w.check(w.onlyOn("web", worker)())
+		w.check(w.update(db, func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Env = []string{"A=1"} }))
+		w.await("status says why the changed database waits", time.Minute, w.names("db.1 waits", "skep nodes upgrade"))
 		w.upgrade(worker)
 		w.await("nothing is wrong", time.Minute, w.allClear)
 	})

@@ -101,6 +101,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		voter, changed := memberOn(n, e.Voters), timeOf(n.GetMeta().GetUpdatedAt())
 		switch {
 		case isDown(n):
+		case feature.IsOlderManager(n, e.State.Level()): // versionProblems reports it
 		case voter != nil && !reachable(voter):
 			unreachable.Add(nodespec.StartFault(n), nameAndID(n), time.Time{})
 		case n.GetStatus().GetState() == api.NodeStatus_UNKNOWN: // after a recovery of the quorum, it may be lost

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -136,6 +137,9 @@ func waitsForNode(s *store.Snapshot, slot *skepv1.Slot, at volumes.Location) dat
 	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
 		text += ", and is drained or paused"
 		find = func(a remedy.Advisor) []*skepv1.Remedy { return []*skepv1.Remedy{a.Activate(at.NodeID), move(a)} }
+	case node.GetStatus().GetState() == api.NodeStatus_READY && feature.Outdated(node.GetDescription()):
+		text += ", and is too old for new tasks: upgrade it with `skep nodes upgrade`"
+		find = func(remedy.Advisor) []*skepv1.Remedy { return nil }
 	case node.GetStatus().GetState() == api.NodeStatus_READY:
 		text = fmt.Sprintf("%s cannot run on node %s, which has its data", name, at.Hostname)
 		find = func(a remedy.Advisor) []*skepv1.Remedy { return []*skepv1.Remedy{a.Allow(slot, at.NodeID), move(a)} }
