@@ -188,7 +188,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 		defer c.http.CloseIdleConnections()
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
-	return nil, c.errorOf(resp, prefix+r.path)
+	return nil, c.errorOf(resp, r)
 }
 
 func encode(body any) (content io.Reader, contentType string, err error) {

@@ -32,12 +32,16 @@ func (e *Error) Is(target error) bool { return target == ErrNotSupported && e.no
 var rpcPrefix = regexp.MustCompile(`rpc error: code = \w+ desc = `)
 
 // errorOf returns the error of a failed response.
-func (c *Client) errorOf(resp *http.Response, path string) error {
-	e := &Error{StatusCode: resp.StatusCode}
+func (c *Client) errorOf(resp *http.Response, r request) error {
+	e, path := &Error{StatusCode: resp.StatusCode}, prefix+r.path
 	var body struct{ Message string }
 	switch err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&body); {
 	case err == nil && body.Message != "" && body.Message != "page not found":
 		e.Message = rpcPrefix.ReplaceAllString(body.Message, "")
+	case resp.StatusCode == http.StatusNotFound && c.prefixOf(r) == VersionedPrefix:
+		e.Message = fmt.Sprintf("the daemon at %s is older than this client, or is not Skep, so the client refuses to change anything there: "+
+			"run `skep nodes upgrade`, or use the client of the daemon's version", c.host)
+		e.notSupported = true
 	case resp.StatusCode == http.StatusNotFound:
 		e.Message = fmt.Sprintf("the daemon at %s does not support %s: it is not Skep, or it is older than this client. "+
 			"If it is older, run `skep nodes upgrade`, or use the client of its version", c.host, path)

@@ -8,6 +8,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -53,6 +54,8 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 			"deploy again when the registry answers", name)
 	case rolledBack:
 		p.report("unchanged service %s: its last update was rolled back to what the files describe", name)
+	case s.Spec.Labels[workload.DefaultsLabel] == "":
+		p.report("unchanged service %s: it gets Skep's defaults in place of Docker's, and no task restarts", name)
 	default:
 		p.report("unchanged service %s", name)
 	}

@@ -36,13 +36,13 @@ you restore or release its data. Changing the setting restarts no task.`,
 				call = cmdutil.With((*skepclient.Client).SetVolumeProtection, req)
 			}
 			return cmdutil.Show(c.Context(), a, call, func(p *skepv1.VolumeProtection) error {
-				if p.GetOn() {
-					a.Infof("Protection is on: services wait for their data by default.")
-				} else {
-					a.Infof("Protection is off: only services with the label skep.stay=true wait for their data.")
+				state, affected := "on: services wait for their data by default", "This applies to"
+				if !p.GetOn() {
+					state, affected = "off: only services with the label skep.stay=true wait for their data", "That leaves unprotected:"
 				}
+				a.Infof("Protection is %s.", state)
 				if len(p.GetServices()) > 0 {
-					a.Infof("This applies to %s.", phrase.Few(p.GetServices()))
+					a.Infof("%s %s.", affected, phrase.Few(p.GetServices()))
 				}
 				return nil
 			})

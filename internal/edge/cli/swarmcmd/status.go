@@ -358,8 +358,9 @@ func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
 		more = " more"
 	}
 	switch {
+	case s.Managers.Total == 0: // the leader has reported no quorum
 	case !s.Managers.Held:
-		a.Infof("Managers   %d of %d reachable; without %d, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total,
+		a.Infof("Managers    %d of %d reachable; without %d, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total,
 			s.Managers.Needed)
 	case s.Managers.canLose() == 0:
 		a.Infof("Managers   %d of %d reachable; if one%s fails, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total, more)
@@ -375,6 +376,9 @@ func printLevel(a *cmdutil.App, l *skepv1.LevelOverview) {
 	case l == nil:
 	case len(l.GetWaitsFor()) == 0:
 		a.Infof("Level      %d, supported by all managers", l.GetLevel())
+	case l.GetLevel() < l.GetNewest():
+		a.Infof("Level      %d; upgraded managers refuse deployments until these are upgraded to %d too: %s", l.GetLevel(), l.GetNewest(),
+			strings.Join(l.GetWaitsFor(), ", "))
 	default:
 		a.Infof("Level      %d; these managers are not upgraded to %d: %s", l.GetLevel(), l.GetNewest(), strings.Join(l.GetWaitsFor(), ", "))
 	}
@@ -382,14 +386,15 @@ func printLevel(a *cmdutil.App, l *skepv1.LevelOverview) {
 
 // printProtections prints the container protections on all reporting nodes, and those that some hosts lack.
 func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
-	without, reported := map[string][]string{}, false
+	var reported []string
+	without := map[string][]string{}
 	for _, n := range nodes {
-		reported = reported || len(n.GetProtectedBy()) > 0
+		reported = append(reported, n.GetProtectedBy()...)
 		for _, name := range n.GetUnprotectedBy() {
 			without[name] = append(without[name], n.GetHostname())
 		}
 	}
-	if !reported {
+	if len(reported) == 0 {
 		return
 	}
 	why := map[string]string{nodespec.ProtectionAppArmor: " (see skep check there)", nodespec.ProtectionCgroupNS: " (it needs cgroup v2)"}
@@ -397,9 +402,9 @@ func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
 	var by, missing []string
 	for _, name := range nodespec.Protections() {
 		switch {
-		case len(without[name]) == 0:
+		case len(without[name]) == 0 && slices.Contains(reported, name):
 			by = append(by, name)
-		case !slices.Contains(optional, name):
+		case len(without[name]) > 0 && !slices.Contains(optional, name):
 			missing = append(missing, "no "+name+" on "+phrase.Few(without[name])+why[name])
 		}
 	}
