@@ -166,7 +166,7 @@ func (s *backupSwarm) wantSlotsInJSON(t *testing.T, home string) {
 func (s *backupSwarm) removeUploads(t *testing.T, p *harness.Project, other string) {
 	const remove = "volume rm --yes shop_uploads"
 	s.refused(t, remove, "mounts volume shop_uploads")
-	s.deployUploads(t, p, harness.DeployAndWait, `["uploads:/srv/uploads"]`, "[]")
+	s.deployUploads(t, p, harness.DeployAndWait+" --accept", `["uploads:/srv/uploads"]`, "[]")
 	s.Dev(t, "kill", other)
 	s.WantProblem(t, "m1", time.Minute, other, "down")
 	s.refused(t, remove, "has a copy on node "+other+", which is down")

@@ -34,8 +34,14 @@ func TestChangedMountPath(t *testing.T) {
 	p := edited()
 	p.Must(t, "", harness.DeployAndWait)
 
-	const cause = "wrote /data/log outside shop_data, which is now mounted at /srv"
 	out, err := edited(":/data", ":/srv").Skep(t, "", strings.Fields(harness.DeployAndWait)...)
+	if err == nil || !strings.Contains(out, "--accept") {
+		t.Fatalf("a script changes the path without consent: %v\n%s", err, out)
+	}
+
+	const accepted = harness.DeployAndWait + " --accept"
+	const cause = "wrote /data/log outside shop_data, which is now mounted at /srv"
+	out, err = edited(":/data", ":/srv").Skep(t, "", strings.Fields(accepted)...)
 	if err == nil || !strings.Contains(out, cause) {
 		t.Fatalf("a deployment with the wrong path: %v\n%s", err, out)
 	}
@@ -48,14 +54,14 @@ func TestChangedMountPath(t *testing.T) {
 	p.Must(t, "", "rollback shop")
 	p.WantFiles(t, "db", strings.Repeat("start\n", 2), "/data/log")
 
-	_, _ = edited(":/data", ":/srv", "monitor:", "failure_action: rollback, monitor:").Skep(t, "", strings.Fields(harness.DeployAndWait)...)
+	_, _ = edited(":/data", ":/srv", "monitor:", "failure_action: rollback, monitor:").Skep(t, "", strings.Fields(accepted)...)
 	p.WantFiles(t, "db", strings.Repeat("start\n", 3), "/data/log")
 
-	edited("/data", "/srv").Must(t, "", harness.DeployAndWait)
+	edited("/data", "/srv").Must(t, "", accepted)
 	p.WantFiles(t, "db", strings.Repeat("start\n", 4), "/srv/log")
 
 	// The program has used the new path, so a later task may write to the former one.
-	edited(":/data", ":/srv", "DIR: /data", "DIR: /data/tmp").Must(t, "", harness.DeployAndWait)
+	edited(":/data", ":/srv", "DIR: /data", "DIR: /data/tmp").Must(t, "", accepted)
 	p.WantFiles(t, "db", "start\n", "/data/tmp/log")
 	s.WantProblem(t, "m1", time.Minute)
 }
