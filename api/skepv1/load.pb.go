@@ -545,7 +545,8 @@ type NodeLoad struct {
 	// The node's capacity.
 	Has *LoadAmounts `protobuf:"bytes,6,opt,name=has,proto3" json:"has,omitempty"`
 	// The usage history; set only if requested.
-	Hour          *LoadHour  `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
+	Hour *LoadHour `protobuf:"bytes,7,opt,name=hour,proto3" json:"hour,omitempty"`
+	// The file system of the data root.
 	Disk          *DiskSpace `protobuf:"bytes,8,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
