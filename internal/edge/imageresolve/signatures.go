@@ -128,7 +128,7 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 	if err != nil {
 		return image, err
 	}
-	rules := known.GetRequired()
+	rules := required(known, service, image)
 	if len(rules) == 0 || a.local == nil {
 		return image, nil
 	}
@@ -154,6 +154,14 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 		Found: &skepv1.ImageSignatures{Digest: imagecopies.Digest(image), Signatures: found},
 	})
 	return image, err
+}
+
+// required returns the rules that require a signature for an image. Without a service, only the swarm-wide rules count.
+func required(known *skepv1.AskTrustResponse, service, image string) []*skepv1.TrustRule {
+	if service == "" {
+		return trust.Matching(known.GetRules(), image)
+	}
+	return known.GetRequired()
 }
 
 // unsatisfied returns the first rule whose keys made none of an image's signatures, or nil.
@@ -186,7 +194,7 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 		return nil, err
 	}
 	verdict := &skepv1.ImageVerdict{Image: image, Digest: imagecopies.Digest(image)}
-	rules := slices.DeleteFunc(known.GetRequired(), (*skepv1.TrustRule).GetWarn)
+	rules := slices.DeleteFunc(required(known, service, image), (*skepv1.TrustRule).GetWarn)
 	if len(rules) == 0 {
 		return verdict, nil
 	}
