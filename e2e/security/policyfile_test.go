@@ -169,7 +169,7 @@ func TestRuleCommands(t *testing.T) {
 		{"policy", "set max-replicas 3", "rm max-replicas", "rule: max-replicas"},
 		{"limit", "set --volumes 3", "rm", "volumes: 3"},
 		{"defaults", "set read-only", "rm read-only", "options: [read-only]"},
-		{"trust", "set registry.example/* --unsigned", "rm registry.example/*", "images: registry.example/*"},
+		{"trust", "add registry.example/* --unsigned", "rm registry.example/*", "images: registry.example/*"},
 		{"net policy egress", "set none", "rm", "rule: none"},
 		{"net policy", "close", "open", "closed-networks:\n"},
 		{"allow", "set devices", "rm devices", "rule: no-devices"},

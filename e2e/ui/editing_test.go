@@ -88,7 +88,7 @@ func TestBrowserEditing(t *testing.T) {
 			if stack == "shop" {
 				b.shows(t, wait, "Nothing would change")
 			} else { // Docker's client has not given it the defaults
-				b.shows(t, wait, "Blog_spare: no task restarts", "Blog_web: no task restarts", "defaults: 1.1 → 1.2")
+				b.shows(t, wait, "Blog_spare: no task restarts", "Blog_web: no task restarts", "defaults: Docker's → Skep's")
 				b.shows(t, wait, "Blog_spare has settings that the file does not show, and keeps them: Resources.Limits.NanoCPUs\n")
 			}
 			text := strings.Replace(value(t, "plan-file"), "GREETING: hello", "GREETING: welcome", 1)
