@@ -18,13 +18,13 @@ import (
 func TestRecordOfRemovedCommand(t *testing.T) {
 	run(t, 1, func(s *swarm) {
 		s.lead()
-		for name, volume := range map[string]string{"db": "data", "db-run-a": "data", "db-run-b": "other"} {
-			s.update(func(tx *store.Tx) error {
-				return oldslots.Put(tx, &skepv1.SlotVolumes{
-					Service: name, Current: &skepv1.VolumeCopy{NodeId: nodeID(0), Volumes: []*skepv1.LocalVolume{{Name: volume}}},
-				})
-			})
+		slot := func(service, volume string) *skepv1.SlotVolumes {
+			current := &skepv1.VolumeCopy{NodeId: nodeID(0), Volumes: []*skepv1.LocalVolume{{Name: volume}}}
+			return &skepv1.SlotVolumes{Service: service, Current: current}
 		}
+		s.update(func(tx *store.Tx) error {
+			return oldslots.Put(tx, slot("db", "data"), slot("db-run-a", "data"), slot("db-run-b", "other"))
+		})
 		for _, name := range []string{"db-run-b", "db-run-a"} {
 			command := service(0, "image")
 			command.Id, command.Spec.Annotations = name, &api.Annotations{Name: name, Labels: map[string]string{workload.RunLabel: "db"}}
