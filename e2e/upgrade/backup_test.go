@@ -27,7 +27,7 @@ func TestUpgradeBackup(t *testing.T) {
 	d.Docker(t, "config", "create", "before", file)
 	upgrade := func() {
 		d.Stop(t, syscall.SIGTERM)
-		if err := os.WriteFile(filepath.Join(d.DataRoot(), "version"), []byte("0.1.0\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(d.DataRoot(), "version"), []byte("1.3.0-dev+other\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		d.Start(t, args...)
