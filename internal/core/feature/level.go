@@ -3,8 +3,6 @@ package feature
 import (
 	"strconv"
 
-	"github.com/coreos/go-semver/semver"
-
 	"github.com/skep-dev/skep/api"
 )
 
@@ -26,12 +24,6 @@ const (
 	PreviousVersion = "1.2.0"
 	NewestVersion   = "1.3.0"
 )
-
-// IsEarlierRelease reports whether a version precedes NewestVersion and its development builds.
-func IsEarlierRelease(version string) bool {
-	v, err := semver.NewVersion(version)
-	return err == nil && v.LessThan(*semver.New(NewestVersion + "-0"))
-}
 
 // LevelLabel is the engine label that advertises the level of a node.
 const LevelLabel = "skep.level"

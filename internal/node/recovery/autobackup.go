@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"github.com/coreos/go-semver/semver"
 
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
@@ -195,13 +196,19 @@ func (b *AutoBackups) encodeStored(raftDir, previous string, keys *keystore.Stor
 	if len(state.GetStore().GetClusters()) == 0 {
 		return nil, 0, model.Errorf(model.NotFound, "the raft log has no swarm yet")
 	}
-	if feature.IsEarlierRelease(previous) && store.CheckState(state, feature.LevelPrevious) != nil {
+	if isEarlierRelease(previous) && store.CheckState(state, feature.LevelPrevious) != nil {
 		return nil, 0, errAlreadyMigrated
 	}
 	data, err := statebackup.Encode(statebackup.Info{
 		ClusterID: state.GetStore().GetClusters()[0].GetId(), Index: index, CreatedAt: time.Now(), Version: b.Version,
 	}, state)
 	return data, index, err
+}
+
+// isEarlierRelease reports whether a version precedes this release and its development builds.
+func isEarlierRelease(version string) bool {
+	v, err := semver.NewVersion(version)
+	return err == nil && v.LessThan(*semver.New(feature.NewestVersion + "-0"))
 }
 
 // putLocally stores a pre-upgrade backup, and returns its file. It writes to the local disk so that a remote host cannot
