@@ -211,7 +211,8 @@ func TestFailoverAfterDiskLoss(t *testing.T) {
 func TestRenamedVolumeIsAProblem(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	l := newLedger(t)
-	l.NewProject(t, "shop", strings.NewReplacer(`"data:`, `"db:`, "{data:", "{db:").Replace(ledgerStack)).Must(t, "", harness.DeployAndWait)
+	renamed := strings.NewReplacer(`"data:`, `"db:`, "{data:", "{db:").Replace(ledgerStack)
+	l.NewProject(t, "shop", renamed).Must(t, "", harness.DeployAndWait+" --accept")
 	l.wantOrders(t, "nothing")
 	back := l.remedies(t, "volume-started-empty")[0]
 	l.WantProblem(t, "m1", time.Minute, "has started on the new, empty volume shop_db")
