@@ -360,7 +360,7 @@ func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
 	switch {
 	case s.Managers.Total == 0: // the leader has reported no quorum
 	case !s.Managers.Held:
-		a.Infof("Managers    %d of %d reachable; without %d, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total,
+		a.Infof("Managers   %d of %d reachable; without %d, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total,
 			s.Managers.Needed)
 	case s.Managers.canLose() == 0:
 		a.Infof("Managers   %d of %d reachable; if one%s fails, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total, more)
