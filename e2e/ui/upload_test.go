@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
 // drop drags local files and directories onto the page.
@@ -42,10 +45,16 @@ func rejectWithFileNames(_ context.Context, file, name string, with compose.Atta
 	return nil, model.Errorf(model.Invalid, "%s; name %q; with [%s]", first, name, strings.Join(slices.Sorted(maps.Keys(with.Files)), " "))
 }
 
+// noVariables responds as a swarm without stored variables does.
+func noVariables(w http.ResponseWriter, _ *http.Request) error {
+	return httpapi.WriteJSON(w, http.StatusOK, struct{}{})
+}
+
 // TestBrowserDrop drops a compose file, other files and a directory. Only what the compose file references is
 // uploaded.
 func TestBrowserDrop(t *testing.T) {
 	p := shop(t)
+	p.router.Add(httpapi.Route{Pattern: "GET /skep/v1/variables", Role: users.Viewer, Handler: noVariables})
 	dir := filepath.Join(t.TempDir(), "My Shop")
 	for name, content := range map[string]string{
 		"compose.yaml": "services: # of a folder\n  web:\n    image: ${IMAGE}\n    env_file: ./conf/web.env\n    extends: {file: " +
