@@ -6,12 +6,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"time"
 
 	"github.com/skep-dev/skep/internal/control/autoscaler"
 	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
+	"github.com/skep-dev/skep/internal/control/deployer"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/eventlog"
 	"github.com/skep-dev/skep/internal/control/follower"
@@ -25,7 +25,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/volumectl"
 	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/edge/deployer"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -55,6 +54,6 @@ func (m *scaleManager) otherControllers(
 		volumebackups.New(volumebackups.Config{
 			State: state, Dial: dial, Mover: mover, NodeID: id, Random: rand.Reader, Clock: time.Now, Log: log,
 		}).Run,
-		deployer.Deployer{State: state, API: http.NotFoundHandler(), Log: log}.Run,
+		deployer.Deployer{State: state, Log: log}.Run,
 	}
 }

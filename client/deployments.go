@@ -2,6 +2,9 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
 	"iter"
 	"net/url"
 	"time"
@@ -39,8 +42,8 @@ type DeploymentService struct {
 	// After are the keys of the services that must run before it is deployed. Those in AfterEnd must also complete, and
 	// those in Optional may fail.
 	After, AfterEnd, Optional []string
-	// Replaces is the SHA-256, in hexadecimal, of the JSON encoding of the spec that the service has now, or empty for a
-	// new service. Without Overwrite, the deployment fails if it finds another.
+	// Replaces is the [SpecDigest] of the spec that the service has now, or empty for a new service.
+	// Without Overwrite, the deployment fails if it finds another.
 	Replaces string
 	// Unchanged is set if the plan found that the service needs no update, and Unresolved if the registry of its image
 	// did not answer.
@@ -49,6 +52,12 @@ type DeploymentService struct {
 	RegistryAuth string `json:",omitempty"`
 	// Reason follows its name in the log if it is updated, as in "restarts: its tag has a new image".
 	Reason string `json:",omitempty"`
+}
+
+// SpecDigest returns the SHA-256, in hexadecimal, of the JSON encoding of a spec.
+func SpecDigest(spec swarm.ServiceSpec) string {
+	data, _ := json.Marshal(spec) // all of its types can be encoded
+	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
 
 // OnNodesOnlyAnnotation is on the descriptor from Docker's route /distribution/{name}/json if the registry has not
@@ -84,6 +93,12 @@ func (c *Client) Deployment(ctx context.Context, req *skepv1.GetDeploymentReques
 func (c *Client) WatchDeployment(ctx context.Context, stack, id string) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
 	path := "/stacks/" + url.PathEscape(stack) + "/deployments/" + url.PathEscape(id) + "/watch"
 	return stream[skepv1.GetDeploymentResponse](ctx, c, get(path, nil), "watch the deployment")
+}
+
+// WatchSummary yields a summary with its deployment and the progress of its rollouts whenever they change, and every few
+// seconds, until it has its verdict. An error is the last value.
+func (c *Client) WatchSummary(ctx context.Context, stack, id string) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
+	return stream[skepv1.GetDeploymentResponse](ctx, c, get(summaryPath(stack, id)+"/watch", nil), "watch the deployment")
 }
 
 // ListDeployments returns the summaries of a stack's last deployments. For "", it returns the newest one of each stack.

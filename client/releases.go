@@ -92,11 +92,12 @@ func (c *Client) ServiceHistory(ctx context.Context, req *skepv1.ListRevisionsRe
 	return call[skepv1.ListRevisionsResponse](ctx, c, get("/services/"+url.PathEscape(req.GetServiceId())+"/history", query))
 }
 
-// RollBackService returns a service to a revision; without a number, to the last one that ran.
+// RollBackService returns a service to a revision; without a number, to the last release that has worked.
 func (c *Client) RollBackService(ctx context.Context, req *skepv1.ReturnToRequest) (*skepv1.ReturnToResponse, error) {
 	query := params(map[string]any{
 		"revision": req.GetNumber(), "version": req.GetServiceVersion(), "dry-run": req.GetDryRun(),
 		"secrets": req.GetOptions().GetSecrets(), "timeout": timeoutOf(req.GetOptions()),
+		"accept": req.GetOptions().GetAccept(), "keep-replicas": req.GetOptions().GetKeepReplicas(),
 	})
 	return call[skepv1.ReturnToResponse](ctx, c, post("/services/"+url.PathEscape(req.GetServiceId())+"/return", query, nil))
 }
@@ -110,11 +111,12 @@ func (c *Client) StackHistory(ctx context.Context, stack string) (*skepv1.ListSt
 	return call[skepv1.ListStackRevisionsResponse](ctx, c, get("/stacks/"+url.PathEscape(stack)+"/history", nil))
 }
 
-// RollBackStack returns a stack to a revision; without a number, to the last one that ran.
+// RollBackStack returns a stack to a revision; without a number, to the last release that has worked.
 func (c *Client) RollBackStack(ctx context.Context, req *skepv1.ReturnStackToRequest) (*skepv1.ReturnStackToResponse, error) {
 	query := params(map[string]any{
 		"revision": req.GetNumber(), "plan": req.GetPlanId(), "dry-run": req.GetDryRun(),
 		"secrets": req.GetOptions().GetSecrets(), "jobs": req.GetOptions().GetJobs(), "timeout": timeoutOf(req.GetOptions()),
+		"accept": req.GetOptions().GetAccept(), "keep-replicas": req.GetOptions().GetKeepReplicas(),
 	})
 	return call[skepv1.ReturnStackToResponse](ctx, c, post("/stacks/"+url.PathEscape(req.GetStack())+"/return", query, nil))
 }

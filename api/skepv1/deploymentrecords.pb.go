@@ -24,6 +24,163 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type DeploymentFailure_Code int32
+
+const (
+	// Only its text is known.
+	DeploymentFailure_CODE_UNSPECIFIED DeploymentFailure_Code = 0
+	// A client reports these, before the leader has the deployment.
+	DeploymentFailure_CODE_INVALID_FILES DeploymentFailure_Code = 1
+	DeploymentFailure_CODE_BUILD_FAILED  DeploymentFailure_Code = 2
+	DeploymentFailure_CODE_PLAN_REFUSED  DeploymentFailure_Code = 3
+	DeploymentFailure_CODE_NEEDS_CONSENT DeploymentFailure_Code = 4
+	DeploymentFailure_CODE_CLIENT_LOST   DeploymentFailure_Code = 5
+	// Something else has ended the deployment.
+	DeploymentFailure_CODE_CANCELED          DeploymentFailure_Code = 10
+	DeploymentFailure_CODE_SERVICE_REMOVED   DeploymentFailure_Code = 11
+	DeploymentFailure_CODE_STACK_ROLLED_BACK DeploymentFailure_Code = 12
+	DeploymentFailure_CODE_SWARM_UPGRADED    DeploymentFailure_Code = 13
+	DeploymentFailure_CODE_ACCESS_LOST       DeploymentFailure_Code = 14
+	DeploymentFailure_CODE_OVERTAKEN         DeploymentFailure_Code = 15
+	// The leader cannot write a service.
+	DeploymentFailure_CODE_BACKUP_FAILED              DeploymentFailure_Code = 20
+	DeploymentFailure_CODE_DEPENDENCY_CYCLE           DeploymentFailure_Code = 21
+	DeploymentFailure_CODE_SERVICE_CREATED_OR_REMOVED DeploymentFailure_Code = 22
+	DeploymentFailure_CODE_SERVICE_CHANGED            DeploymentFailure_Code = 23
+	DeploymentFailure_CODE_WRITE_FAILED               DeploymentFailure_Code = 24
+	DeploymentFailure_CODE_IMAGE_UNKNOWN              DeploymentFailure_Code = 25
+	// A service does not reach its goal.
+	DeploymentFailure_CODE_TASKS_FAIL      DeploymentFailure_Code = 30
+	DeploymentFailure_CODE_TASK_CANNOT_RUN DeploymentFailure_Code = 31
+	DeploymentFailure_CODE_NO_RESTART      DeploymentFailure_Code = 32
+	DeploymentFailure_CODE_UNSCHEDULABLE   DeploymentFailure_Code = 33
+	DeploymentFailure_CODE_NEEDS_CHOICE    DeploymentFailure_Code = 34
+	DeploymentFailure_CODE_STALLED         DeploymentFailure_Code = 35
+	DeploymentFailure_CODE_PAUSED          DeploymentFailure_Code = 36
+	DeploymentFailure_CODE_ROLLED_BACK     DeploymentFailure_Code = 37
+	DeploymentFailure_CODE_REPLACED        DeploymentFailure_Code = 38
+	DeploymentFailure_CODE_TIMED_OUT       DeploymentFailure_Code = 39
+	DeploymentFailure_CODE_ROUTE_REFUSED   DeploymentFailure_Code = 40
+	// These follow another failure, and say what has come of it.
+	DeploymentFailure_CODE_DEPENDENT_SKIPPED DeploymentFailure_Code = 50
+	DeploymentFailure_CODE_ROUTES_KEPT       DeploymentFailure_Code = 51
+	DeploymentFailure_CODE_ALREADY_REMOVED   DeploymentFailure_Code = 52
+	DeploymentFailure_CODE_STAYS_PAUSED      DeploymentFailure_Code = 53
+	DeploymentFailure_CODE_JOB_ABANDONED     DeploymentFailure_Code = 54
+	DeploymentFailure_CODE_ROLLBACK_FAILED   DeploymentFailure_Code = 55
+	DeploymentFailure_CODE_SETTING_KEPT      DeploymentFailure_Code = 56
+	DeploymentFailure_CODE_CONSENT_MAY_HELP  DeploymentFailure_Code = 57
+)
+
+// Enum value maps for DeploymentFailure_Code.
+var (
+	DeploymentFailure_Code_name = map[int32]string{
+		0:  "CODE_UNSPECIFIED",
+		1:  "CODE_INVALID_FILES",
+		2:  "CODE_BUILD_FAILED",
+		3:  "CODE_PLAN_REFUSED",
+		4:  "CODE_NEEDS_CONSENT",
+		5:  "CODE_CLIENT_LOST",
+		10: "CODE_CANCELED",
+		11: "CODE_SERVICE_REMOVED",
+		12: "CODE_STACK_ROLLED_BACK",
+		13: "CODE_SWARM_UPGRADED",
+		14: "CODE_ACCESS_LOST",
+		15: "CODE_OVERTAKEN",
+		20: "CODE_BACKUP_FAILED",
+		21: "CODE_DEPENDENCY_CYCLE",
+		22: "CODE_SERVICE_CREATED_OR_REMOVED",
+		23: "CODE_SERVICE_CHANGED",
+		24: "CODE_WRITE_FAILED",
+		25: "CODE_IMAGE_UNKNOWN",
+		30: "CODE_TASKS_FAIL",
+		31: "CODE_TASK_CANNOT_RUN",
+		32: "CODE_NO_RESTART",
+		33: "CODE_UNSCHEDULABLE",
+		34: "CODE_NEEDS_CHOICE",
+		35: "CODE_STALLED",
+		36: "CODE_PAUSED",
+		37: "CODE_ROLLED_BACK",
+		38: "CODE_REPLACED",
+		39: "CODE_TIMED_OUT",
+		40: "CODE_ROUTE_REFUSED",
+		50: "CODE_DEPENDENT_SKIPPED",
+		51: "CODE_ROUTES_KEPT",
+		52: "CODE_ALREADY_REMOVED",
+		53: "CODE_STAYS_PAUSED",
+		54: "CODE_JOB_ABANDONED",
+		55: "CODE_ROLLBACK_FAILED",
+		56: "CODE_SETTING_KEPT",
+		57: "CODE_CONSENT_MAY_HELP",
+	}
+	DeploymentFailure_Code_value = map[string]int32{
+		"CODE_UNSPECIFIED":                0,
+		"CODE_INVALID_FILES":              1,
+		"CODE_BUILD_FAILED":               2,
+		"CODE_PLAN_REFUSED":               3,
+		"CODE_NEEDS_CONSENT":              4,
+		"CODE_CLIENT_LOST":                5,
+		"CODE_CANCELED":                   10,
+		"CODE_SERVICE_REMOVED":            11,
+		"CODE_STACK_ROLLED_BACK":          12,
+		"CODE_SWARM_UPGRADED":             13,
+		"CODE_ACCESS_LOST":                14,
+		"CODE_OVERTAKEN":                  15,
+		"CODE_BACKUP_FAILED":              20,
+		"CODE_DEPENDENCY_CYCLE":           21,
+		"CODE_SERVICE_CREATED_OR_REMOVED": 22,
+		"CODE_SERVICE_CHANGED":            23,
+		"CODE_WRITE_FAILED":               24,
+		"CODE_IMAGE_UNKNOWN":              25,
+		"CODE_TASKS_FAIL":                 30,
+		"CODE_TASK_CANNOT_RUN":            31,
+		"CODE_NO_RESTART":                 32,
+		"CODE_UNSCHEDULABLE":              33,
+		"CODE_NEEDS_CHOICE":               34,
+		"CODE_STALLED":                    35,
+		"CODE_PAUSED":                     36,
+		"CODE_ROLLED_BACK":                37,
+		"CODE_REPLACED":                   38,
+		"CODE_TIMED_OUT":                  39,
+		"CODE_ROUTE_REFUSED":              40,
+		"CODE_DEPENDENT_SKIPPED":          50,
+		"CODE_ROUTES_KEPT":                51,
+		"CODE_ALREADY_REMOVED":            52,
+		"CODE_STAYS_PAUSED":               53,
+		"CODE_JOB_ABANDONED":              54,
+		"CODE_ROLLBACK_FAILED":            55,
+		"CODE_SETTING_KEPT":               56,
+		"CODE_CONSENT_MAY_HELP":           57,
+	}
+)
+
+func (x DeploymentFailure_Code) Enum() *DeploymentFailure_Code {
+	p := new(DeploymentFailure_Code)
+	*p = x
+	return p
+}
+
+func (x DeploymentFailure_Code) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeploymentFailure_Code) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_deploymentrecords_proto_enumTypes[0].Descriptor()
+}
+
+func (DeploymentFailure_Code) Type() protoreflect.EnumType {
+	return &file_skep_v1_deploymentrecords_proto_enumTypes[0]
+}
+
+func (x DeploymentFailure_Code) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeploymentFailure_Code.Descriptor instead.
+func (DeploymentFailure_Code) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3, 0}
+}
+
 type DeploymentSummary_State int32
 
 const (
@@ -51,7 +208,7 @@ const (
 	DeploymentSummary_REPLACED DeploymentSummary_State = 12
 	// The client has vanished before the leader had the deployment.
 	DeploymentSummary_INTERRUPTED DeploymentSummary_State = 13
-	// The client has applied a stack that is too large for the leader, and has not waited for the rollouts.
+	// Only in records from before 1.3.0: the client has applied the stack, and has not waited for the rollouts.
 	DeploymentSummary_APPLIED DeploymentSummary_State = 14
 )
 
@@ -104,11 +261,11 @@ func (x DeploymentSummary_State) String() string {
 }
 
 func (DeploymentSummary_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_skep_v1_deploymentrecords_proto_enumTypes[0].Descriptor()
+	return file_skep_v1_deploymentrecords_proto_enumTypes[1].Descriptor()
 }
 
 func (DeploymentSummary_State) Type() protoreflect.EnumType {
-	return &file_skep_v1_deploymentrecords_proto_enumTypes[0]
+	return &file_skep_v1_deploymentrecords_proto_enumTypes[1]
 }
 
 func (x DeploymentSummary_State) Number() protoreflect.EnumNumber {
@@ -117,7 +274,7 @@ func (x DeploymentSummary_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeploymentSummary_State.Descriptor instead.
 func (DeploymentSummary_State) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5, 0}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8, 0}
 }
 
 // DeploymentHistory is the payload of a resource of kind skep.deployment-history, named skep.deployment-history/STACK.
@@ -127,8 +284,12 @@ type DeploymentHistory struct {
 	Summaries []*DeploymentSummary `protobuf:"bytes,1,rep,name=summaries,proto3" json:"summaries,omitempty"`
 	// The oldest comes first.
 	DataChanges []*DataChange `protobuf:"bytes,2,rep,name=data_changes,json=dataChanges,proto3" json:"data_changes,omitempty"`
-	// The migrations that the next deployment runs even if they are unchanged, because their data was restored.
-	Reruns        []string `protobuf:"bytes,3,rep,name=reruns,proto3" json:"reruns,omitempty"`
+	// The migrations that the next deployment runs even if they are unchanged, because a rollback has kept them.
+	Reruns []string `protobuf:"bytes,3,rep,name=reruns,proto3" json:"reruns,omitempty"`
+	// The migrations whose data has been replaced since their last run.
+	ReplacedData []*ReplacedData `protobuf:"bytes,4,rep,name=replaced_data,json=replacedData,proto3" json:"replaced_data,omitempty"`
+	// What the services depend on, according to the deployments that have written them.
+	Dependencies  []*ServiceDependencies `protobuf:"bytes,5,rep,name=dependencies,proto3" json:"dependencies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +345,198 @@ func (x *DeploymentHistory) GetReruns() []string {
 	return nil
 }
 
+func (x *DeploymentHistory) GetReplacedData() []*ReplacedData {
+	if x != nil {
+		return x.ReplacedData
+	}
+	return nil
+}
+
+func (x *DeploymentHistory) GetDependencies() []*ServiceDependencies {
+	if x != nil {
+		return x.Dependencies
+	}
+	return nil
+}
+
+type ServiceDependencies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	DependsOn     []string               `protobuf:"bytes,2,rep,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceDependencies) Reset() {
+	*x = ServiceDependencies{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceDependencies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceDependencies) ProtoMessage() {}
+
+func (x *ServiceDependencies) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceDependencies.ProtoReflect.Descriptor instead.
+func (*ServiceDependencies) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ServiceDependencies) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *ServiceDependencies) GetDependsOn() []string {
+	if x != nil {
+		return x.DependsOn
+	}
+	return nil
+}
+
+// ReplacedData records that transfers have given a migration data from before its last run.
+type ReplacedData struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Migration string                 `protobuf:"bytes,1,opt,name=migration,proto3" json:"migration,omitempty"`
+	// Those transfers. The data has the migration again once all are reverted.
+	Transfers     []*ReplacedData_Transfer `protobuf:"bytes,2,rep,name=transfers,proto3" json:"transfers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedData) Reset() {
+	*x = ReplacedData{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedData) ProtoMessage() {}
+
+func (x *ReplacedData) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedData.ProtoReflect.Descriptor instead.
+func (*ReplacedData) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReplacedData) GetMigration() string {
+	if x != nil {
+		return x.Migration
+	}
+	return ""
+}
+
+func (x *ReplacedData) GetTransfers() []*ReplacedData_Transfer {
+	if x != nil {
+		return x.Transfers
+	}
+	return nil
+}
+
+// DeploymentFailure is one reason why a deployment has not succeeded. Its code selects a sentence.
+type DeploymentFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Code  DeploymentFailure_Code `protobuf:"varint,1,opt,name=code,proto3,enum=skep.v1.DeploymentFailure_Code" json:"code,omitempty"`
+	// The service or other object that it concerns, if any.
+	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	// The values for the sentence. A summary has only those that quote neither files nor the output of a container.
+	Arguments []string `protobuf:"bytes,3,rep,name=arguments,proto3" json:"arguments,omitempty"`
+	// True if a task was killed because its node ran out of memory.
+	NodeOutOfMemory bool `protobuf:"varint,4,opt,name=node_out_of_memory,json=nodeOutOfMemory,proto3" json:"node_out_of_memory,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *DeploymentFailure) Reset() {
+	*x = DeploymentFailure{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeploymentFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeploymentFailure) ProtoMessage() {}
+
+func (x *DeploymentFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeploymentFailure.ProtoReflect.Descriptor instead.
+func (*DeploymentFailure) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DeploymentFailure) GetCode() DeploymentFailure_Code {
+	if x != nil {
+		return x.Code
+	}
+	return DeploymentFailure_CODE_UNSPECIFIED
+}
+
+func (x *DeploymentFailure) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *DeploymentFailure) GetArguments() []string {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *DeploymentFailure) GetNodeOutOfMemory() bool {
+	if x != nil {
+		return x.NodeOutOfMemory
+	}
+	return false
+}
+
 // DataChange is a deployment that may change the data of services with the label skep.backup.before-deploy.
 type DataChange struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -208,7 +561,7 @@ type DataChange struct {
 
 func (x *DataChange) Reset() {
 	*x = DataChange{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -220,7 +573,7 @@ func (x *DataChange) String() string {
 func (*DataChange) ProtoMessage() {}
 
 func (x *DataChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[1]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -233,7 +586,7 @@ func (x *DataChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataChange.ProtoReflect.Descriptor instead.
 func (*DataChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DataChange) GetDeploymentId() string {
@@ -325,7 +678,7 @@ type DeploymentBackup struct {
 
 func (x *DeploymentBackup) Reset() {
 	*x = DeploymentBackup{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -337,7 +690,7 @@ func (x *DeploymentBackup) String() string {
 func (*DeploymentBackup) ProtoMessage() {}
 
 func (x *DeploymentBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -350,7 +703,7 @@ func (x *DeploymentBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentBackup.ProtoReflect.Descriptor instead.
 func (*DeploymentBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeploymentBackup) GetService() string {
@@ -424,7 +777,7 @@ type Runbook struct {
 
 func (x *Runbook) Reset() {
 	*x = Runbook{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +789,7 @@ func (x *Runbook) String() string {
 func (*Runbook) ProtoMessage() {}
 
 func (x *Runbook) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +802,7 @@ func (x *Runbook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Runbook.ProtoReflect.Descriptor instead.
 func (*Runbook) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Runbook) GetBackups() []*DeploymentBackup {
@@ -492,7 +845,7 @@ type RunbookStep struct {
 
 func (x *RunbookStep) Reset() {
 	*x = RunbookStep{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +857,7 @@ func (x *RunbookStep) String() string {
 func (*RunbookStep) ProtoMessage() {}
 
 func (x *RunbookStep) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +870,7 @@ func (x *RunbookStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunbookStep.ProtoReflect.Descriptor instead.
 func (*RunbookStep) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RunbookStep) GetTitle() string {
@@ -600,14 +953,16 @@ type DeploymentSummary struct {
 	Backups       []*DeploymentBackup `protobuf:"bytes,36,rep,name=backups,proto3" json:"backups,omitempty"`
 	SkippedBackup bool                `protobuf:"varint,37,opt,name=skipped_backup,json=skippedBackup,proto3" json:"skipped_backup,omitempty"`
 	// Not stored: set if it has failed, is unstable or was undone after a migration, and for the rollback of such a one.
-	Runbook       *Runbook `protobuf:"bytes,38,opt,name=runbook,proto3" json:"runbook,omitempty"`
+	Runbook *Runbook `protobuf:"bytes,38,opt,name=runbook,proto3" json:"runbook,omitempty"`
+	// The code of the first failure in error; unset if only the text is known.
+	Failure       *DeploymentFailure `protobuf:"bytes,39,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeploymentSummary) Reset() {
 	*x = DeploymentSummary{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +974,7 @@ func (x *DeploymentSummary) String() string {
 func (*DeploymentSummary) ProtoMessage() {}
 
 func (x *DeploymentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +987,7 @@ func (x *DeploymentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSummary.ProtoReflect.Descriptor instead.
 func (*DeploymentSummary) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeploymentSummary) GetId() string {
@@ -901,6 +1256,13 @@ func (x *DeploymentSummary) GetRunbook() *Runbook {
 	return nil
 }
 
+func (x *DeploymentSummary) GetFailure() *DeploymentFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 // Regression is what began to fail soon after a successful deployment.
 type Regression struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -919,7 +1281,7 @@ type Regression struct {
 
 func (x *Regression) Reset() {
 	*x = Regression{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1293,7 @@ func (x *Regression) String() string {
 func (*Regression) ProtoMessage() {}
 
 func (x *Regression) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1306,7 @@ func (x *Regression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Regression.ProtoReflect.Descriptor instead.
 func (*Regression) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Regression) GetServices() []string {
@@ -995,7 +1357,7 @@ type RollbackTarget struct {
 
 func (x *RollbackTarget) Reset() {
 	*x = RollbackTarget{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1369,7 @@ func (x *RollbackTarget) String() string {
 func (*RollbackTarget) ProtoMessage() {}
 
 func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1382,7 @@ func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTarget.ProtoReflect.Descriptor instead.
 func (*RollbackTarget) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RollbackTarget) GetService() string {
@@ -1037,19 +1399,21 @@ func (x *RollbackTarget) GetRevision() uint64 {
 	return 0
 }
 
-// KeptService is a service that keeps the version of a failed deployment.
+// KeptService is a service, a setting or the value of a secret that a rollback leaves as it is.
 type KeptService struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Such as "writes to a volume".
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// True if it returns with the user's consent.
+	NeedsConsent  bool `protobuf:"varint,3,opt,name=needs_consent,json=needsConsent,proto3" json:"needs_consent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeptService) Reset() {
 	*x = KeptService{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1425,7 @@ func (x *KeptService) String() string {
 func (*KeptService) ProtoMessage() {}
 
 func (x *KeptService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1438,7 @@ func (x *KeptService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptService.ProtoReflect.Descriptor instead.
 func (*KeptService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeptService) GetName() string {
@@ -1091,6 +1455,13 @@ func (x *KeptService) GetReason() string {
 	return ""
 }
 
+func (x *KeptService) GetNeedsConsent() bool {
+	if x != nil {
+		return x.NeedsConsent
+	}
+	return false
+}
+
 // DeploymentLogFile is the plain text of a log's file: the beginning and the end of one attempt's output.
 type DeploymentLogFile struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1105,7 +1476,7 @@ type DeploymentLogFile struct {
 
 func (x *DeploymentLogFile) Reset() {
 	*x = DeploymentLogFile{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1488,7 @@ func (x *DeploymentLogFile) String() string {
 func (*DeploymentLogFile) ProtoMessage() {}
 
 func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1501,7 @@ func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLogFile.ProtoReflect.Descriptor instead.
 func (*DeploymentLogFile) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeploymentLogFile) GetAttempt() string {
@@ -1180,14 +1551,16 @@ type ReportDeploymentRequest struct {
 	State DeploymentSummary_State `protobuf:"varint,9,opt,name=state,proto3,enum=skep.v1.DeploymentSummary_State" json:"state,omitempty"`
 	Error string                  `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
 	// If true, wait a few seconds for the leader's verdict.
-	AwaitVerdict  bool `protobuf:"varint,11,opt,name=await_verdict,json=awaitVerdict,proto3" json:"await_verdict,omitempty"`
+	AwaitVerdict bool `protobuf:"varint,11,opt,name=await_verdict,json=awaitVerdict,proto3" json:"await_verdict,omitempty"`
+	// The code of the error, and its service.
+	Failure       *DeploymentFailure `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportDeploymentRequest) Reset() {
 	*x = ReportDeploymentRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1572,7 @@ func (x *ReportDeploymentRequest) String() string {
 func (*ReportDeploymentRequest) ProtoMessage() {}
 
 func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1585,7 @@ func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReportDeploymentRequest) GetStack() string {
@@ -1292,6 +1665,13 @@ func (x *ReportDeploymentRequest) GetAwaitVerdict() bool {
 	return false
 }
 
+func (x *ReportDeploymentRequest) GetFailure() *DeploymentFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type ReportDeploymentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The offset at which the client continues. It is smaller than expected after a change of the leader.
@@ -1303,7 +1683,7 @@ type ReportDeploymentResponse struct {
 
 func (x *ReportDeploymentResponse) Reset() {
 	*x = ReportDeploymentResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1695,7 @@ func (x *ReportDeploymentResponse) String() string {
 func (*ReportDeploymentResponse) ProtoMessage() {}
 
 func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[11]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1708,7 @@ func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReportDeploymentResponse) GetLogSize() uint64 {
@@ -1355,7 +1735,7 @@ type ListDeploymentsRequest struct {
 
 func (x *ListDeploymentsRequest) Reset() {
 	*x = ListDeploymentsRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1747,7 @@ func (x *ListDeploymentsRequest) String() string {
 func (*ListDeploymentsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[12]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1760,7 @@ func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListDeploymentsRequest) GetStack() string {
@@ -1400,7 +1780,7 @@ type ListDeploymentsResponse struct {
 
 func (x *ListDeploymentsResponse) Reset() {
 	*x = ListDeploymentsResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1792,7 @@ func (x *ListDeploymentsResponse) String() string {
 func (*ListDeploymentsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[13]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1805,7 @@ func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDeploymentsResponse) GetDeployments() []*DeploymentSummary {
@@ -1448,7 +1828,7 @@ type GetDeploymentLogRequest struct {
 
 func (x *GetDeploymentLogRequest) Reset() {
 	*x = GetDeploymentLogRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1840,7 @@ func (x *GetDeploymentLogRequest) String() string {
 func (*GetDeploymentLogRequest) ProtoMessage() {}
 
 func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[14]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1853,7 @@ func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogRequest.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetDeploymentLogRequest) GetStack() string {
@@ -1519,7 +1899,7 @@ type GetDeploymentLogResponse struct {
 
 func (x *GetDeploymentLogResponse) Reset() {
 	*x = GetDeploymentLogResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1911,7 @@ func (x *GetDeploymentLogResponse) String() string {
 func (*GetDeploymentLogResponse) ProtoMessage() {}
 
 func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[15]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1924,7 @@ func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogResponse.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetDeploymentLogResponse) GetSummary() *DeploymentSummary {
@@ -1582,15 +1962,143 @@ func (x *GetDeploymentLogResponse) GetMissing() string {
 	return ""
 }
 
+type ReplacedData_Transfer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the transfer, or of its last revert.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// When it ended, and the time of the data that it brought back.
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	DataTime      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=data_time,json=dataTime,proto3" json:"data_time,omitempty"`
+	Reverted      bool                   `protobuf:"varint,4,opt,name=reverted,proto3" json:"reverted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedData_Transfer) Reset() {
+	*x = ReplacedData_Transfer{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedData_Transfer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedData_Transfer) ProtoMessage() {}
+
+func (x *ReplacedData_Transfer) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedData_Transfer.ProtoReflect.Descriptor instead.
+func (*ReplacedData_Transfer) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *ReplacedData_Transfer) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReplacedData_Transfer) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *ReplacedData_Transfer) GetDataTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DataTime
+	}
+	return nil
+}
+
+func (x *ReplacedData_Transfer) GetReverted() bool {
+	if x != nil {
+		return x.Reverted
+	}
+	return false
+}
+
 var File_skep_v1_deploymentrecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
-	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"\x9d\x01\n" +
+	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"\x9b\x02\n" +
 	"\x11DeploymentHistory\x128\n" +
 	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\x126\n" +
 	"\fdata_changes\x18\x02 \x03(\v2\x13.skep.v1.DataChangeR\vdataChanges\x12\x16\n" +
-	"\x06reruns\x18\x03 \x03(\tR\x06reruns\"\xe3\x02\n" +
+	"\x06reruns\x18\x03 \x03(\tR\x06reruns\x12:\n" +
+	"\rreplaced_data\x18\x04 \x03(\v2\x15.skep.v1.ReplacedDataR\freplacedData\x12@\n" +
+	"\fdependencies\x18\x05 \x03(\v2\x1c.skep.v1.ServiceDependenciesR\fdependencies\"N\n" +
+	"\x13ServiceDependencies\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1d\n" +
+	"\n" +
+	"depends_on\x18\x02 \x03(\tR\tdependsOn\"\x88\x02\n" +
+	"\fReplacedData\x12\x1c\n" +
+	"\tmigration\x18\x01 \x01(\tR\tmigration\x12<\n" +
+	"\ttransfers\x18\x02 \x03(\v2\x1e.skep.v1.ReplacedData.TransferR\ttransfers\x1a\x9b\x01\n" +
+	"\bTransfer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x127\n" +
+	"\tdata_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdataTime\x12\x1a\n" +
+	"\breverted\x18\x04 \x01(\bR\breverted\"\xa4\b\n" +
+	"\x11DeploymentFailure\x123\n" +
+	"\x04code\x18\x01 \x01(\x0e2\x1f.skep.v1.DeploymentFailure.CodeR\x04code\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\x12!\n" +
+	"\targuments\x18\x03 \x03(\tB\x03\x80\x01\x01R\targuments\x12+\n" +
+	"\x12node_out_of_memory\x18\x04 \x01(\bR\x0fnodeOutOfMemory\"\xef\x06\n" +
+	"\x04Code\x12\x14\n" +
+	"\x10CODE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12CODE_INVALID_FILES\x10\x01\x12\x15\n" +
+	"\x11CODE_BUILD_FAILED\x10\x02\x12\x15\n" +
+	"\x11CODE_PLAN_REFUSED\x10\x03\x12\x16\n" +
+	"\x12CODE_NEEDS_CONSENT\x10\x04\x12\x14\n" +
+	"\x10CODE_CLIENT_LOST\x10\x05\x12\x11\n" +
+	"\rCODE_CANCELED\x10\n" +
+	"\x12\x18\n" +
+	"\x14CODE_SERVICE_REMOVED\x10\v\x12\x1a\n" +
+	"\x16CODE_STACK_ROLLED_BACK\x10\f\x12\x17\n" +
+	"\x13CODE_SWARM_UPGRADED\x10\r\x12\x14\n" +
+	"\x10CODE_ACCESS_LOST\x10\x0e\x12\x12\n" +
+	"\x0eCODE_OVERTAKEN\x10\x0f\x12\x16\n" +
+	"\x12CODE_BACKUP_FAILED\x10\x14\x12\x19\n" +
+	"\x15CODE_DEPENDENCY_CYCLE\x10\x15\x12#\n" +
+	"\x1fCODE_SERVICE_CREATED_OR_REMOVED\x10\x16\x12\x18\n" +
+	"\x14CODE_SERVICE_CHANGED\x10\x17\x12\x15\n" +
+	"\x11CODE_WRITE_FAILED\x10\x18\x12\x16\n" +
+	"\x12CODE_IMAGE_UNKNOWN\x10\x19\x12\x13\n" +
+	"\x0fCODE_TASKS_FAIL\x10\x1e\x12\x18\n" +
+	"\x14CODE_TASK_CANNOT_RUN\x10\x1f\x12\x13\n" +
+	"\x0fCODE_NO_RESTART\x10 \x12\x16\n" +
+	"\x12CODE_UNSCHEDULABLE\x10!\x12\x15\n" +
+	"\x11CODE_NEEDS_CHOICE\x10\"\x12\x10\n" +
+	"\fCODE_STALLED\x10#\x12\x0f\n" +
+	"\vCODE_PAUSED\x10$\x12\x14\n" +
+	"\x10CODE_ROLLED_BACK\x10%\x12\x11\n" +
+	"\rCODE_REPLACED\x10&\x12\x12\n" +
+	"\x0eCODE_TIMED_OUT\x10'\x12\x16\n" +
+	"\x12CODE_ROUTE_REFUSED\x10(\x12\x1a\n" +
+	"\x16CODE_DEPENDENT_SKIPPED\x102\x12\x14\n" +
+	"\x10CODE_ROUTES_KEPT\x103\x12\x18\n" +
+	"\x14CODE_ALREADY_REMOVED\x104\x12\x15\n" +
+	"\x11CODE_STAYS_PAUSED\x105\x12\x16\n" +
+	"\x12CODE_JOB_ABANDONED\x106\x12\x18\n" +
+	"\x14CODE_ROLLBACK_FAILED\x107\x12\x15\n" +
+	"\x11CODE_SETTING_KEPT\x108\x12\x19\n" +
+	"\x15CODE_CONSENT_MAY_HELP\x109\"\xe3\x02\n" +
 	"\n" +
 	"DataChange\x12#\n" +
 	"\rdeployment_id\x18\x01 \x01(\tR\fdeploymentId\x12*\n" +
@@ -1623,7 +2131,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\"?\n" +
 	"\vRunbookStep\x12\x14\n" +
 	"\x05title\x18\x01 \x01(\tR\x05title\x12\x1a\n" +
-	"\bcommands\x18\x02 \x03(\tR\bcommands\"\xe1\f\n" +
+	"\bcommands\x18\x02 \x03(\tR\bcommands\"\x97\r\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1667,7 +2175,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x05cause\x18# \x01(\tR\x05cause\x123\n" +
 	"\abackups\x18$ \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12%\n" +
 	"\x0eskipped_backup\x18% \x01(\bR\rskippedBackup\x12*\n" +
-	"\arunbook\x18& \x01(\v2\x10.skep.v1.RunbookR\arunbook\"\xe6\x01\n" +
+	"\arunbook\x18& \x01(\v2\x10.skep.v1.RunbookR\arunbook\x124\n" +
+	"\afailure\x18' \x01(\v2\x1a.skep.v1.DeploymentFailureR\afailure\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +
@@ -1695,15 +2204,16 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\alast_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06lastAt\"F\n" +
 	"\x0eRollbackTarget\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"9\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"^\n" +
 	"\vKeptService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"s\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
+	"\rneeds_consent\x18\x03 \x01(\bR\fneedsConsent\"s\n" +
 	"\x11DeploymentLogFile\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\tR\aattempt\x12\x17\n" +
 	"\x04head\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04head\x12\x17\n" +
 	"\x04tail\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04tail\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xee\x02\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\xa4\x03\n" +
 	"\x17ReportDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +
@@ -1717,7 +2227,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x05state\x18\t \x01(\x0e2 .skep.v1.DeploymentSummary.StateR\x05state\x12\x19\n" +
 	"\x05error\x18\n" +
 	" \x01(\tB\x03\x80\x01\x01R\x05error\x12#\n" +
-	"\rawait_verdict\x18\v \x01(\bR\fawaitVerdict\"k\n" +
+	"\rawait_verdict\x18\v \x01(\bR\fawaitVerdict\x124\n" +
+	"\afailure\x18\f \x01(\v2\x1a.skep.v1.DeploymentFailureR\afailure\"k\n" +
 	"\x18ReportDeploymentResponse\x12\x19\n" +
 	"\blog_size\x18\x01 \x01(\x04R\alogSize\x124\n" +
 	"\asummary\x18\x02 \x01(\v2\x1a.skep.v1.DeploymentSummaryR\asummary\".\n" +
@@ -1749,60 +2260,73 @@ func file_skep_v1_deploymentrecords_proto_rawDescGZIP() []byte {
 	return file_skep_v1_deploymentrecords_proto_rawDescData
 }
 
-var file_skep_v1_deploymentrecords_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_skep_v1_deploymentrecords_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_skep_v1_deploymentrecords_proto_goTypes = []any{
-	(DeploymentSummary_State)(0),     // 0: skep.v1.DeploymentSummary.State
-	(*DeploymentHistory)(nil),        // 1: skep.v1.DeploymentHistory
-	(*DataChange)(nil),               // 2: skep.v1.DataChange
-	(*DeploymentBackup)(nil),         // 3: skep.v1.DeploymentBackup
-	(*Runbook)(nil),                  // 4: skep.v1.Runbook
-	(*RunbookStep)(nil),              // 5: skep.v1.RunbookStep
-	(*DeploymentSummary)(nil),        // 6: skep.v1.DeploymentSummary
-	(*Regression)(nil),               // 7: skep.v1.Regression
-	(*RollbackTarget)(nil),           // 8: skep.v1.RollbackTarget
-	(*KeptService)(nil),              // 9: skep.v1.KeptService
-	(*DeploymentLogFile)(nil),        // 10: skep.v1.DeploymentLogFile
-	(*ReportDeploymentRequest)(nil),  // 11: skep.v1.ReportDeploymentRequest
-	(*ReportDeploymentResponse)(nil), // 12: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsRequest)(nil),   // 13: skep.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),  // 14: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogRequest)(nil),  // 15: skep.v1.GetDeploymentLogRequest
-	(*GetDeploymentLogResponse)(nil), // 16: skep.v1.GetDeploymentLogResponse
-	(*timestamppb.Timestamp)(nil),    // 17: google.protobuf.Timestamp
-	(*GitCommit)(nil),                // 18: skep.v1.GitCommit
+	(DeploymentFailure_Code)(0),      // 0: skep.v1.DeploymentFailure.Code
+	(DeploymentSummary_State)(0),     // 1: skep.v1.DeploymentSummary.State
+	(*DeploymentHistory)(nil),        // 2: skep.v1.DeploymentHistory
+	(*ServiceDependencies)(nil),      // 3: skep.v1.ServiceDependencies
+	(*ReplacedData)(nil),             // 4: skep.v1.ReplacedData
+	(*DeploymentFailure)(nil),        // 5: skep.v1.DeploymentFailure
+	(*DataChange)(nil),               // 6: skep.v1.DataChange
+	(*DeploymentBackup)(nil),         // 7: skep.v1.DeploymentBackup
+	(*Runbook)(nil),                  // 8: skep.v1.Runbook
+	(*RunbookStep)(nil),              // 9: skep.v1.RunbookStep
+	(*DeploymentSummary)(nil),        // 10: skep.v1.DeploymentSummary
+	(*Regression)(nil),               // 11: skep.v1.Regression
+	(*RollbackTarget)(nil),           // 12: skep.v1.RollbackTarget
+	(*KeptService)(nil),              // 13: skep.v1.KeptService
+	(*DeploymentLogFile)(nil),        // 14: skep.v1.DeploymentLogFile
+	(*ReportDeploymentRequest)(nil),  // 15: skep.v1.ReportDeploymentRequest
+	(*ReportDeploymentResponse)(nil), // 16: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsRequest)(nil),   // 17: skep.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),  // 18: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogRequest)(nil),  // 19: skep.v1.GetDeploymentLogRequest
+	(*GetDeploymentLogResponse)(nil), // 20: skep.v1.GetDeploymentLogResponse
+	(*ReplacedData_Transfer)(nil),    // 21: skep.v1.ReplacedData.Transfer
+	(*timestamppb.Timestamp)(nil),    // 22: google.protobuf.Timestamp
+	(*GitCommit)(nil),                // 23: skep.v1.GitCommit
 }
 var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
-	6,  // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
-	2,  // 1: skep.v1.DeploymentHistory.data_changes:type_name -> skep.v1.DataChange
-	17, // 2: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
-	3,  // 3: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
-	17, // 4: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
-	3,  // 5: skep.v1.Runbook.backups:type_name -> skep.v1.DeploymentBackup
-	5,  // 6: skep.v1.Runbook.steps:type_name -> skep.v1.RunbookStep
-	0,  // 7: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
-	18, // 8: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
-	17, // 9: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
-	0,  // 10: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
-	17, // 11: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
-	17, // 12: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
-	9,  // 13: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
-	8,  // 14: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
-	7,  // 15: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
-	3,  // 16: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
-	4,  // 17: skep.v1.DeploymentSummary.runbook:type_name -> skep.v1.Runbook
-	17, // 18: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
-	17, // 19: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
-	18, // 20: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
-	0,  // 21: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
-	6,  // 22: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	6,  // 23: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
-	6,  // 24: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	10, // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
+	6,  // 1: skep.v1.DeploymentHistory.data_changes:type_name -> skep.v1.DataChange
+	4,  // 2: skep.v1.DeploymentHistory.replaced_data:type_name -> skep.v1.ReplacedData
+	3,  // 3: skep.v1.DeploymentHistory.dependencies:type_name -> skep.v1.ServiceDependencies
+	21, // 4: skep.v1.ReplacedData.transfers:type_name -> skep.v1.ReplacedData.Transfer
+	0,  // 5: skep.v1.DeploymentFailure.code:type_name -> skep.v1.DeploymentFailure.Code
+	22, // 6: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
+	7,  // 7: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
+	22, // 8: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
+	7,  // 9: skep.v1.Runbook.backups:type_name -> skep.v1.DeploymentBackup
+	9,  // 10: skep.v1.Runbook.steps:type_name -> skep.v1.RunbookStep
+	1,  // 11: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
+	23, // 12: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
+	22, // 13: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
+	1,  // 14: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
+	22, // 15: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
+	22, // 16: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
+	13, // 17: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
+	12, // 18: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
+	11, // 19: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
+	7,  // 20: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
+	8,  // 21: skep.v1.DeploymentSummary.runbook:type_name -> skep.v1.Runbook
+	5,  // 22: skep.v1.DeploymentSummary.failure:type_name -> skep.v1.DeploymentFailure
+	22, // 23: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
+	22, // 24: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
+	23, // 25: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
+	1,  // 26: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
+	5,  // 27: skep.v1.ReportDeploymentRequest.failure:type_name -> skep.v1.DeploymentFailure
+	10, // 28: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	10, // 29: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
+	10, // 30: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
+	22, // 31: skep.v1.ReplacedData.Transfer.at:type_name -> google.protobuf.Timestamp
+	22, // 32: skep.v1.ReplacedData.Transfer.data_time:type_name -> google.protobuf.Timestamp
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deploymentrecords_proto_init() }
@@ -1816,8 +2340,8 @@ func file_skep_v1_deploymentrecords_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deploymentrecords_proto_rawDesc), len(file_skep_v1_deploymentrecords_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   16,
+			NumEnums:      2,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

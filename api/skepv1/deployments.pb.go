@@ -25,6 +25,69 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// The phases follow each other in this order. A deployment skips those that it does not need.
+type Deployment_Phase int32
+
+const (
+	Deployment_PHASE_UNSPECIFIED Deployment_Phase = 0
+	Deployment_PHASE_BACKING_UP  Deployment_Phase = 1
+	// It writes the services, in the order of their dependencies.
+	Deployment_PHASE_UPDATING Deployment_Phase = 2
+	// It writes no further service, so ended is set. It waits for the rollouts.
+	Deployment_PHASE_AWAITING Deployment_Phase = 3
+	// It has failed, and waits for the automatic rollbacks.
+	Deployment_PHASE_ROLLING_BACK Deployment_Phase = 4
+	// Its summaries have their verdict.
+	Deployment_PHASE_ENDED Deployment_Phase = 5
+)
+
+// Enum value maps for Deployment_Phase.
+var (
+	Deployment_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "PHASE_BACKING_UP",
+		2: "PHASE_UPDATING",
+		3: "PHASE_AWAITING",
+		4: "PHASE_ROLLING_BACK",
+		5: "PHASE_ENDED",
+	}
+	Deployment_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED":  0,
+		"PHASE_BACKING_UP":   1,
+		"PHASE_UPDATING":     2,
+		"PHASE_AWAITING":     3,
+		"PHASE_ROLLING_BACK": 4,
+		"PHASE_ENDED":        5,
+	}
+)
+
+func (x Deployment_Phase) Enum() *Deployment_Phase {
+	p := new(Deployment_Phase)
+	*p = x
+	return p
+}
+
+func (x Deployment_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Deployment_Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_deployments_proto_enumTypes[0].Descriptor()
+}
+
+func (Deployment_Phase) Type() protoreflect.EnumType {
+	return &file_skep_v1_deployments_proto_enumTypes[0]
+}
+
+func (x Deployment_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Deployment_Phase.Descriptor instead.
+func (Deployment_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{0, 0}
+}
+
 type DeploymentMessage_Kind int32
 
 const (
@@ -62,11 +125,11 @@ func (x DeploymentMessage_Kind) String() string {
 }
 
 func (DeploymentMessage_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_skep_v1_deployments_proto_enumTypes[0].Descriptor()
+	return file_skep_v1_deployments_proto_enumTypes[1].Descriptor()
 }
 
 func (DeploymentMessage_Kind) Type() protoreflect.EnumType {
-	return &file_skep_v1_deployments_proto_enumTypes[0]
+	return &file_skep_v1_deployments_proto_enumTypes[1]
 }
 
 func (x DeploymentMessage_Kind) Number() protoreflect.EnumNumber {
@@ -75,7 +138,7 @@ func (x DeploymentMessage_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeploymentMessage_Kind.Descriptor instead.
 func (DeploymentMessage_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{3, 0}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // Deployment is the payload of a resource of kind skep.deployment, named skep.deployment/STACK.
@@ -94,13 +157,24 @@ type Deployment struct {
 	// Why it failed or was canceled, and when it ended. It has succeeded if only the time is set.
 	Error string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	Ended *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Identifies its specs, images, secrets and dependencies. Empty if a manager before 0.18.0 received it.
+	// Identifies its specs, images, secrets and dependencies.
 	Digest  string             `protobuf:"bytes,10,opt,name=digest,proto3" json:"digest,omitempty"`
 	Options *DeploymentOptions `protobuf:"bytes,11,opt,name=options,proto3" json:"options,omitempty"`
 	// What it has reported so far.
 	Messages []*DeploymentMessage `protobuf:"bytes,12,rep,name=messages,proto3" json:"messages,omitempty"`
 	// If it has ended before it succeeded: CANCELED, REPLACED, TIMED_OUT or REFUSED, or unset for a failure.
-	Stopped       DeploymentSummary_State `protobuf:"varint,13,opt,name=stopped,proto3,enum=skep.v1.DeploymentSummary_State" json:"stopped,omitempty"`
+	Stopped DeploymentSummary_State `protobuf:"varint,13,opt,name=stopped,proto3,enum=skep.v1.DeploymentSummary_State" json:"stopped,omitempty"`
+	Phase   Deployment_Phase        `protobuf:"varint,14,opt,name=phase,proto3,enum=skep.v1.Deployment_Phase" json:"phase,omitempty"`
+	// Why it has not succeeded. After a failed rollout they are set, and error is not.
+	Failures []*DeploymentFailure `protobuf:"bytes,15,rep,name=failures,proto3" json:"failures,omitempty"`
+	// The names of the services that it has removed.
+	Removed []string `protobuf:"bytes,16,rep,name=removed,proto3" json:"removed,omitempty"`
+	// The number of resources that hold the definitions of its services, until it has ended.
+	Parts uint32 `protobuf:"varint,17,opt,name=parts,proto3" json:"parts,omitempty"`
+	// The last progress of its rollouts, one line for each service.
+	Progress []string `protobuf:"bytes,18,rep,name=progress,proto3" json:"progress,omitempty"`
+	// True if canaries were waiting for their promotion then.
+	HasCanaries   bool `protobuf:"varint,19,opt,name=has_canaries,json=hasCanaries,proto3" json:"has_canaries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +300,199 @@ func (x *Deployment) GetStopped() DeploymentSummary_State {
 	return DeploymentSummary_STATE_UNSPECIFIED
 }
 
+func (x *Deployment) GetPhase() Deployment_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return Deployment_PHASE_UNSPECIFIED
+}
+
+func (x *Deployment) GetFailures() []*DeploymentFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *Deployment) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *Deployment) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *Deployment) GetProgress() []string {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Deployment) GetHasCanaries() bool {
+	if x != nil {
+		return x.HasCanaries
+	}
+	return false
+}
+
+// DeploymentPart is the payload of a resource of kind skep.deployment-part, named skep.deployment-part/STACK/ID/NUMBER.
+type DeploymentPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Definitions   []*ServiceDefinition   `protobuf:"bytes,1,rep,name=definitions,proto3" json:"definitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeploymentPart) Reset() {
+	*x = DeploymentPart{}
+	mi := &file_skep_v1_deployments_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeploymentPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeploymentPart) ProtoMessage() {}
+
+func (x *DeploymentPart) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deployments_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeploymentPart.ProtoReflect.Descriptor instead.
+func (*DeploymentPart) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DeploymentPart) GetDefinitions() []*ServiceDefinition {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
+}
+
+// ServiceDefinition is what a deployment is to write for one service.
+type ServiceDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its name in the files.
+	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// A docker.swarmkit.v1.ServiceSpec without credentials. It may refer to networks by name.
+	Spec []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The credentials for its image, encoded as for the header X-Registry-Auth; empty to keep those that it has.
+	RegistryAuth string                          `protobuf:"bytes,4,opt,name=registry_auth,json=registryAuth,proto3" json:"registry_auth,omitempty"`
+	Dependencies []*ServiceDefinition_Dependency `protobuf:"bytes,5,rep,name=dependencies,proto3" json:"dependencies,omitempty"`
+	// The digest of the spec that the service had when the deployment was planned; empty for a new service.
+	Replaces string `protobuf:"bytes,6,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// True if the plan found that it needs no update, and if the registry of its image did not answer.
+	Unchanged     bool `protobuf:"varint,7,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Unresolved    bool `protobuf:"varint,8,opt,name=unresolved,proto3" json:"unresolved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceDefinition) Reset() {
+	*x = ServiceDefinition{}
+	mi := &file_skep_v1_deployments_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceDefinition) ProtoMessage() {}
+
+func (x *ServiceDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deployments_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceDefinition.ProtoReflect.Descriptor instead.
+func (*ServiceDefinition) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ServiceDefinition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceDefinition) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ServiceDefinition) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ServiceDefinition) GetRegistryAuth() string {
+	if x != nil {
+		return x.RegistryAuth
+	}
+	return ""
+}
+
+func (x *ServiceDefinition) GetDependencies() []*ServiceDefinition_Dependency {
+	if x != nil {
+		return x.Dependencies
+	}
+	return nil
+}
+
+func (x *ServiceDefinition) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *ServiceDefinition) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+func (x *ServiceDefinition) GetUnresolved() bool {
+	if x != nil {
+		return x.Unresolved
+	}
+	return false
+}
+
 // EndedDeployments is the payload of a resource of kind skep.ended-deployments, named skep.ended-deployments/STACK.
 type EndedDeployments struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -237,7 +504,7 @@ type EndedDeployments struct {
 
 func (x *EndedDeployments) Reset() {
 	*x = EndedDeployments{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[1]
+	mi := &file_skep_v1_deployments_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +516,7 @@ func (x *EndedDeployments) String() string {
 func (*EndedDeployments) ProtoMessage() {}
 
 func (x *EndedDeployments) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[1]
+	mi := &file_skep_v1_deployments_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +529,7 @@ func (x *EndedDeployments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedDeployments.ProtoReflect.Descriptor instead.
 func (*EndedDeployments) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *EndedDeployments) GetDeployments() []*Deployment {
@@ -291,7 +558,7 @@ type DeploymentOptions struct {
 
 func (x *DeploymentOptions) Reset() {
 	*x = DeploymentOptions{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[2]
+	mi := &file_skep_v1_deployments_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +570,7 @@ func (x *DeploymentOptions) String() string {
 func (*DeploymentOptions) ProtoMessage() {}
 
 func (x *DeploymentOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[2]
+	mi := &file_skep_v1_deployments_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +583,7 @@ func (x *DeploymentOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentOptions.ProtoReflect.Descriptor instead.
 func (*DeploymentOptions) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeploymentOptions) GetPrune() bool {
@@ -362,16 +629,18 @@ func (x *DeploymentOptions) GetSkipBackup() bool {
 }
 
 type DeploymentMessage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          DeploymentMessage_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=skep.v1.DeploymentMessage_Kind" json:"kind,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  DeploymentMessage_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=skep.v1.DeploymentMessage_Kind" json:"kind,omitempty"`
+	Text  string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// The code of a warning, if it has one.
+	Code          string `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeploymentMessage) Reset() {
 	*x = DeploymentMessage{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[3]
+	mi := &file_skep_v1_deployments_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +652,7 @@ func (x *DeploymentMessage) String() string {
 func (*DeploymentMessage) ProtoMessage() {}
 
 func (x *DeploymentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[3]
+	mi := &file_skep_v1_deployments_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +665,7 @@ func (x *DeploymentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentMessage.ProtoReflect.Descriptor instead.
 func (*DeploymentMessage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeploymentMessage) GetKind() DeploymentMessage_Kind {
@@ -413,19 +682,24 @@ func (x *DeploymentMessage) GetText() string {
 	return ""
 }
 
+func (x *DeploymentMessage) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
 // DeploymentService is one service of a deployment.
 type DeploymentService struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The JSON text of its spec and dependencies, as client.DeploymentService. Empty once the deployment has ended.
-	Definition []byte `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
 	// The ID of the service once it is deployed. It is set in the transaction that writes the service.
 	ServiceId string `protobuf:"bytes,3,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	// True if it was deployed without an update.
+	// True if it is deployed without an update.
 	Skipped bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// True if another client has written the service since the deployment did, or since it started.
 	Overwritten bool `protobuf:"varint,5,opt,name=overwritten,proto3" json:"overwritten,omitempty"`
-	// The service's rollout when it was deployed, and whether the deployment began it. Zero if an older leader deployed it.
+	// The service's rollout when it was deployed, and whether the deployment began it.
 	RolloutId    uint64 `protobuf:"varint,6,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
 	BeganRollout bool   `protobuf:"varint,7,opt,name=began_rollout,json=beganRollout,proto3" json:"began_rollout,omitempty"`
 	// Counts the services in the order in which they were deployed, from 1.
@@ -438,13 +712,15 @@ type DeploymentService struct {
 	Constraints []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
 	// True if its file sets update_config.failure_action.
 	HasFailureAction bool `protobuf:"varint,12,opt,name=has_failure_action,json=hasFailureAction,proto3" json:"has_failure_action,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Follows its name in the log if it is updated, as in "restarts: its tag has a new image".
+	Reason        string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeploymentService) Reset() {
 	*x = DeploymentService{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[4]
+	mi := &file_skep_v1_deployments_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +732,7 @@ func (x *DeploymentService) String() string {
 func (*DeploymentService) ProtoMessage() {}
 
 func (x *DeploymentService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[4]
+	mi := &file_skep_v1_deployments_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +745,7 @@ func (x *DeploymentService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentService.ProtoReflect.Descriptor instead.
 func (*DeploymentService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeploymentService) GetName() string {
@@ -477,13 +753,6 @@ func (x *DeploymentService) GetName() string {
 		return x.Name
 	}
 	return ""
-}
-
-func (x *DeploymentService) GetDefinition() []byte {
-	if x != nil {
-		return x.Definition
-	}
-	return nil
 }
 
 func (x *DeploymentService) GetServiceId() string {
@@ -556,27 +825,36 @@ func (x *DeploymentService) GetHasFailureAction() bool {
 	return false
 }
 
+func (x *DeploymentService) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type StartDeploymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// Only name, definition, images, volumes and constraints are used.
+	// Only name, images, volumes, constraints, has_failure_action and reason are used.
 	Services []*DeploymentService `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
 	// The client's address, for the audit log.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
-	// Set by a manager that has resolved the images in the definitions.
+	// Identifies what it deploys, with the resolved images.
 	Digest  string             `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	Options *DeploymentOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	// Start nothing while a job or migration of the stack is running.
 	ProtectJobs bool `protobuf:"varint,6,opt,name=protect_jobs,json=protectJobs,proto3" json:"protect_jobs,omitempty"`
 	// The summary that the client reports to; empty if it has none.
-	SummaryId     string `protobuf:"bytes,7,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	SummaryId string `protobuf:"bytes,7,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	// One for each service, in the same order.
+	Definitions   []*ServiceDefinition `protobuf:"bytes,8,rep,name=definitions,proto3" json:"definitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartDeploymentRequest) Reset() {
 	*x = StartDeploymentRequest{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[5]
+	mi := &file_skep_v1_deployments_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +866,7 @@ func (x *StartDeploymentRequest) String() string {
 func (*StartDeploymentRequest) ProtoMessage() {}
 
 func (x *StartDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[5]
+	mi := &file_skep_v1_deployments_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +879,7 @@ func (x *StartDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*StartDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StartDeploymentRequest) GetStack() string {
@@ -653,19 +931,25 @@ func (x *StartDeploymentRequest) GetSummaryId() string {
 	return ""
 }
 
+func (x *StartDeploymentRequest) GetDefinitions() []*ServiceDefinition {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
+}
+
 type StartDeploymentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the raft log at which the deployment was stored.
 	RaftIndex uint64 `protobuf:"varint,1,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`
-	// Empty if the leader is older than 0.18.0.
-	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id        string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// True if it was already running.
 	Joined bool `protobuf:"varint,3,opt,name=joined,proto3" json:"joined,omitempty"`
 	// Warnings about its images.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// If set, nothing was started, because of protect_jobs and this service.
 	RunningJob string `protobuf:"bytes,5,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
-	// The ID of its summary; empty if the swarm keeps none.
+	// The ID of its summary.
 	SummaryId     string `protobuf:"bytes,6,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -673,7 +957,7 @@ type StartDeploymentResponse struct {
 
 func (x *StartDeploymentResponse) Reset() {
 	*x = StartDeploymentResponse{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[6]
+	mi := &file_skep_v1_deployments_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +969,7 @@ func (x *StartDeploymentResponse) String() string {
 func (*StartDeploymentResponse) ProtoMessage() {}
 
 func (x *StartDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[6]
+	mi := &file_skep_v1_deployments_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +982,7 @@ func (x *StartDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*StartDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StartDeploymentResponse) GetRaftIndex() uint64 {
@@ -748,14 +1032,16 @@ type GetDeploymentRequest struct {
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// The version from an earlier response. The call then waits some seconds for another one.
-	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// If set, it selects the deployment in place of id. The response then also has this summary, and the progress.
+	SummaryId     string `protobuf:"bytes,4,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetDeploymentRequest) Reset() {
 	*x = GetDeploymentRequest{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[7]
+	mi := &file_skep_v1_deployments_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +1053,7 @@ func (x *GetDeploymentRequest) String() string {
 func (*GetDeploymentRequest) ProtoMessage() {}
 
 func (x *GetDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[7]
+	mi := &file_skep_v1_deployments_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +1066,7 @@ func (x *GetDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*GetDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetDeploymentRequest) GetStack() string {
@@ -804,18 +1090,28 @@ func (x *GetDeploymentRequest) GetVersion() uint64 {
 	return 0
 }
 
+func (x *GetDeploymentRequest) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
+	}
+	return ""
+}
+
 type GetDeploymentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without definitions, and with only the name of its user.
-	Deployment    *Deployment `protobuf:"bytes,1,opt,name=deployment,proto3" json:"deployment,omitempty"`
-	Version       uint64      `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// With only the name of its user. It is unset if the swarm has only the requested summary left.
+	Deployment *Deployment        `protobuf:"bytes,1,opt,name=deployment,proto3" json:"deployment,omitempty"`
+	Version    uint64             `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Summary    *DeploymentSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	// One line for each service, once the deployment waits for its rollouts.
+	Progress      []string `protobuf:"bytes,4,rep,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetDeploymentResponse) Reset() {
 	*x = GetDeploymentResponse{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[8]
+	mi := &file_skep_v1_deployments_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +1123,7 @@ func (x *GetDeploymentResponse) String() string {
 func (*GetDeploymentResponse) ProtoMessage() {}
 
 func (x *GetDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[8]
+	mi := &file_skep_v1_deployments_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +1136,7 @@ func (x *GetDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*GetDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetDeploymentResponse) GetDeployment() *Deployment {
@@ -857,6 +1153,20 @@ func (x *GetDeploymentResponse) GetVersion() uint64 {
 	return 0
 }
 
+func (x *GetDeploymentResponse) GetSummary() *DeploymentSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *GetDeploymentResponse) GetProgress() []string {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 type CancelDeploymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -868,7 +1178,7 @@ type CancelDeploymentRequest struct {
 
 func (x *CancelDeploymentRequest) Reset() {
 	*x = CancelDeploymentRequest{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[9]
+	mi := &file_skep_v1_deployments_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1190,7 @@ func (x *CancelDeploymentRequest) String() string {
 func (*CancelDeploymentRequest) ProtoMessage() {}
 
 func (x *CancelDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[9]
+	mi := &file_skep_v1_deployments_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1203,7 @@ func (x *CancelDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*CancelDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelDeploymentRequest) GetStack() string {
@@ -918,7 +1228,7 @@ type CancelDeploymentResponse struct {
 
 func (x *CancelDeploymentResponse) Reset() {
 	*x = CancelDeploymentResponse{}
-	mi := &file_skep_v1_deployments_proto_msgTypes[10]
+	mi := &file_skep_v1_deployments_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1240,7 @@ func (x *CancelDeploymentResponse) String() string {
 func (*CancelDeploymentResponse) ProtoMessage() {}
 
 func (x *CancelDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deployments_proto_msgTypes[10]
+	mi := &file_skep_v1_deployments_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,14 +1253,76 @@ func (x *CancelDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*CancelDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{12}
+}
+
+// Dependency is another service of the deployment, which must run first.
+type ServiceDefinition_Dependency struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// True if it must complete, and if it may fail.
+	Completes     bool `protobuf:"varint,2,opt,name=completes,proto3" json:"completes,omitempty"`
+	Optional      bool `protobuf:"varint,3,opt,name=optional,proto3" json:"optional,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceDefinition_Dependency) Reset() {
+	*x = ServiceDefinition_Dependency{}
+	mi := &file_skep_v1_deployments_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceDefinition_Dependency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceDefinition_Dependency) ProtoMessage() {}
+
+func (x *ServiceDefinition_Dependency) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deployments_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceDefinition_Dependency.ProtoReflect.Descriptor instead.
+func (*ServiceDefinition_Dependency) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deployments_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *ServiceDefinition_Dependency) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceDefinition_Dependency) GetCompletes() bool {
+	if x != nil {
+		return x.Completes
+	}
+	return false
+}
+
+func (x *ServiceDefinition_Dependency) GetOptional() bool {
+	if x != nil {
+		return x.Optional
+	}
+	return false
 }
 
 var File_skep_v1_deployments_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x14skep/v1/people.proto\"\x81\x04\n" +
+	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x14skep/v1/people.proto\"\xe6\x06\n" +
 	"\n" +
 	"Deployment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -966,7 +1338,38 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	" \x01(\tR\x06digest\x124\n" +
 	"\aoptions\x18\v \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x126\n" +
 	"\bmessages\x18\f \x03(\v2\x1a.skep.v1.DeploymentMessageR\bmessages\x12:\n" +
-	"\astopped\x18\r \x01(\x0e2 .skep.v1.DeploymentSummary.StateR\astopped\"I\n" +
+	"\astopped\x18\r \x01(\x0e2 .skep.v1.DeploymentSummary.StateR\astopped\x12/\n" +
+	"\x05phase\x18\x0e \x01(\x0e2\x19.skep.v1.Deployment.PhaseR\x05phase\x126\n" +
+	"\bfailures\x18\x0f \x03(\v2\x1a.skep.v1.DeploymentFailureR\bfailures\x12\x18\n" +
+	"\aremoved\x18\x10 \x03(\tR\aremoved\x12\x14\n" +
+	"\x05parts\x18\x11 \x01(\rR\x05parts\x12\x1f\n" +
+	"\bprogress\x18\x12 \x03(\tB\x03\x80\x01\x01R\bprogress\x12!\n" +
+	"\fhas_canaries\x18\x13 \x01(\bR\vhasCanaries\"\x85\x01\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10PHASE_BACKING_UP\x10\x01\x12\x12\n" +
+	"\x0ePHASE_UPDATING\x10\x02\x12\x12\n" +
+	"\x0ePHASE_AWAITING\x10\x03\x12\x16\n" +
+	"\x12PHASE_ROLLING_BACK\x10\x04\x12\x0f\n" +
+	"\vPHASE_ENDED\x10\x05\"N\n" +
+	"\x0eDeploymentPart\x12<\n" +
+	"\vdefinitions\x18\x01 \x03(\v2\x1a.skep.v1.ServiceDefinitionR\vdefinitions\"\xfd\x02\n" +
+	"\x11ServiceDefinition\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x17\n" +
+	"\x04spec\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04spec\x12(\n" +
+	"\rregistry_auth\x18\x04 \x01(\tB\x03\x80\x01\x01R\fregistryAuth\x12I\n" +
+	"\fdependencies\x18\x05 \x03(\v2%.skep.v1.ServiceDefinition.DependencyR\fdependencies\x12\x1a\n" +
+	"\breplaces\x18\x06 \x01(\tR\breplaces\x12\x1c\n" +
+	"\tunchanged\x18\a \x01(\bR\tunchanged\x12\x1e\n" +
+	"\n" +
+	"unresolved\x18\b \x01(\bR\n" +
+	"unresolved\x1aZ\n" +
+	"\n" +
+	"Dependency\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tcompletes\x18\x02 \x01(\bR\tcompletes\x12\x1a\n" +
+	"\boptional\x18\x03 \x01(\bR\boptional\"I\n" +
 	"\x10EndedDeployments\x125\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\xcb\x01\n" +
 	"\x11DeploymentOptions\x12\x14\n" +
@@ -976,20 +1379,18 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x1f\n" +
 	"\vskip_backup\x18\x06 \x01(\bR\n" +
-	"skipBackup\"\xb5\x01\n" +
+	"skipBackup\"\xc9\x01\n" +
 	"\x11DeploymentMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.skep.v1.DeploymentMessage.KindR\x04kind\x12\x17\n" +
-	"\x04text\x18\x02 \x01(\tB\x03\x80\x01\x01R\x04text\"R\n" +
+	"\x04text\x18\x02 \x01(\tB\x03\x80\x01\x01R\x04text\x12\x12\n" +
+	"\x04code\x18\x03 \x01(\tR\x04code\"R\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CHANGE\x10\x01\x12\x10\n" +
 	"\fKIND_WARNING\x10\x02\x12\x11\n" +
-	"\rKIND_PROGRESS\x10\x03\"\x89\x03\n" +
+	"\rKIND_PROGRESS\x10\x03\"\x93\x03\n" +
 	"\x11DeploymentService\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
-	"\n" +
-	"definition\x18\x02 \x01(\fB\x03\x80\x01\x01R\n" +
-	"definition\x12\x1d\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x03 \x01(\tR\tserviceId\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\bR\askipped\x12 \n" +
@@ -1002,7 +1403,9 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\avolumes\x18\n" +
 	" \x03(\tR\avolumes\x12 \n" +
 	"\vconstraints\x18\v \x03(\tR\vconstraints\x12,\n" +
-	"\x12has_failure_action\x18\f \x01(\bR\x10hasFailureAction\"\x8a\x02\n" +
+	"\x12has_failure_action\x18\f \x01(\bR\x10hasFailureAction\x12\x1b\n" +
+	"\x06reason\x18\r \x01(\tB\x03\x80\x01\x01R\x06reasonJ\x04\b\x02\x10\x03R\n" +
+	"definition\"\xc8\x02\n" +
 	"\x16StartDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x126\n" +
 	"\bservices\x18\x02 \x03(\v2\x1a.skep.v1.DeploymentServiceR\bservices\x12\x12\n" +
@@ -1011,7 +1414,8 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\aoptions\x18\x05 \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x12!\n" +
 	"\fprotect_jobs\x18\x06 \x01(\bR\vprotectJobs\x12\x1d\n" +
 	"\n" +
-	"summary_id\x18\a \x01(\tR\tsummaryId\"\xbc\x01\n" +
+	"summary_id\x18\a \x01(\tR\tsummaryId\x12<\n" +
+	"\vdefinitions\x18\b \x03(\v2\x1a.skep.v1.ServiceDefinitionR\vdefinitions\"\xbc\x01\n" +
 	"\x17StartDeploymentResponse\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x01 \x01(\x04R\traftIndex\x12\x0e\n" +
@@ -1021,16 +1425,20 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\vrunning_job\x18\x05 \x01(\tR\n" +
 	"runningJob\x12\x1d\n" +
 	"\n" +
-	"summary_id\x18\x06 \x01(\tR\tsummaryId\"V\n" +
+	"summary_id\x18\x06 \x01(\tR\tsummaryId\"u\n" +
 	"\x14GetDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"f\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\x04 \x01(\tR\tsummaryId\"\xbd\x01\n" +
 	"\x15GetDeploymentResponse\x123\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\v2\x13.skep.v1.DeploymentR\n" +
 	"deployment\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"?\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x124\n" +
+	"\asummary\x18\x03 \x01(\v2\x1a.skep.v1.DeploymentSummaryR\asummary\x12\x1f\n" +
+	"\bprogress\x18\x04 \x03(\tB\x03\x80\x01\x01R\bprogress\"?\n" +
 	"\x17CancelDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x1a\n" +
@@ -1061,63 +1469,75 @@ func file_skep_v1_deployments_proto_rawDescGZIP() []byte {
 	return file_skep_v1_deployments_proto_rawDescData
 }
 
-var file_skep_v1_deployments_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_deployments_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_deployments_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_skep_v1_deployments_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_skep_v1_deployments_proto_goTypes = []any{
-	(DeploymentMessage_Kind)(0),      // 0: skep.v1.DeploymentMessage.Kind
-	(*Deployment)(nil),               // 1: skep.v1.Deployment
-	(*EndedDeployments)(nil),         // 2: skep.v1.EndedDeployments
-	(*DeploymentOptions)(nil),        // 3: skep.v1.DeploymentOptions
-	(*DeploymentMessage)(nil),        // 4: skep.v1.DeploymentMessage
-	(*DeploymentService)(nil),        // 5: skep.v1.DeploymentService
-	(*StartDeploymentRequest)(nil),   // 6: skep.v1.StartDeploymentRequest
-	(*StartDeploymentResponse)(nil),  // 7: skep.v1.StartDeploymentResponse
-	(*GetDeploymentRequest)(nil),     // 8: skep.v1.GetDeploymentRequest
-	(*GetDeploymentResponse)(nil),    // 9: skep.v1.GetDeploymentResponse
-	(*CancelDeploymentRequest)(nil),  // 10: skep.v1.CancelDeploymentRequest
-	(*CancelDeploymentResponse)(nil), // 11: skep.v1.CancelDeploymentResponse
-	(*Person)(nil),                   // 12: skep.v1.Person
-	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
-	(DeploymentSummary_State)(0),     // 14: skep.v1.DeploymentSummary.State
-	(*durationpb.Duration)(nil),      // 15: google.protobuf.Duration
-	(*ReportDeploymentRequest)(nil),  // 16: skep.v1.ReportDeploymentRequest
-	(*ListDeploymentsRequest)(nil),   // 17: skep.v1.ListDeploymentsRequest
-	(*GetDeploymentLogRequest)(nil),  // 18: skep.v1.GetDeploymentLogRequest
-	(*ReportDeploymentResponse)(nil), // 19: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsResponse)(nil),  // 20: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogResponse)(nil), // 21: skep.v1.GetDeploymentLogResponse
+	(Deployment_Phase)(0),                // 0: skep.v1.Deployment.Phase
+	(DeploymentMessage_Kind)(0),          // 1: skep.v1.DeploymentMessage.Kind
+	(*Deployment)(nil),                   // 2: skep.v1.Deployment
+	(*DeploymentPart)(nil),               // 3: skep.v1.DeploymentPart
+	(*ServiceDefinition)(nil),            // 4: skep.v1.ServiceDefinition
+	(*EndedDeployments)(nil),             // 5: skep.v1.EndedDeployments
+	(*DeploymentOptions)(nil),            // 6: skep.v1.DeploymentOptions
+	(*DeploymentMessage)(nil),            // 7: skep.v1.DeploymentMessage
+	(*DeploymentService)(nil),            // 8: skep.v1.DeploymentService
+	(*StartDeploymentRequest)(nil),       // 9: skep.v1.StartDeploymentRequest
+	(*StartDeploymentResponse)(nil),      // 10: skep.v1.StartDeploymentResponse
+	(*GetDeploymentRequest)(nil),         // 11: skep.v1.GetDeploymentRequest
+	(*GetDeploymentResponse)(nil),        // 12: skep.v1.GetDeploymentResponse
+	(*CancelDeploymentRequest)(nil),      // 13: skep.v1.CancelDeploymentRequest
+	(*CancelDeploymentResponse)(nil),     // 14: skep.v1.CancelDeploymentResponse
+	(*ServiceDefinition_Dependency)(nil), // 15: skep.v1.ServiceDefinition.Dependency
+	(*Person)(nil),                       // 16: skep.v1.Person
+	(*timestamppb.Timestamp)(nil),        // 17: google.protobuf.Timestamp
+	(DeploymentSummary_State)(0),         // 18: skep.v1.DeploymentSummary.State
+	(*DeploymentFailure)(nil),            // 19: skep.v1.DeploymentFailure
+	(*durationpb.Duration)(nil),          // 20: google.protobuf.Duration
+	(*DeploymentSummary)(nil),            // 21: skep.v1.DeploymentSummary
+	(*ReportDeploymentRequest)(nil),      // 22: skep.v1.ReportDeploymentRequest
+	(*ListDeploymentsRequest)(nil),       // 23: skep.v1.ListDeploymentsRequest
+	(*GetDeploymentLogRequest)(nil),      // 24: skep.v1.GetDeploymentLogRequest
+	(*ReportDeploymentResponse)(nil),     // 25: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsResponse)(nil),      // 26: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogResponse)(nil),     // 27: skep.v1.GetDeploymentLogResponse
 }
 var file_skep_v1_deployments_proto_depIdxs = []int32{
-	12, // 0: skep.v1.Deployment.person:type_name -> skep.v1.Person
-	13, // 1: skep.v1.Deployment.started:type_name -> google.protobuf.Timestamp
-	5,  // 2: skep.v1.Deployment.services:type_name -> skep.v1.DeploymentService
-	13, // 3: skep.v1.Deployment.ended:type_name -> google.protobuf.Timestamp
-	3,  // 4: skep.v1.Deployment.options:type_name -> skep.v1.DeploymentOptions
-	4,  // 5: skep.v1.Deployment.messages:type_name -> skep.v1.DeploymentMessage
-	14, // 6: skep.v1.Deployment.stopped:type_name -> skep.v1.DeploymentSummary.State
-	1,  // 7: skep.v1.EndedDeployments.deployments:type_name -> skep.v1.Deployment
-	15, // 8: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
-	0,  // 9: skep.v1.DeploymentMessage.kind:type_name -> skep.v1.DeploymentMessage.Kind
-	5,  // 10: skep.v1.StartDeploymentRequest.services:type_name -> skep.v1.DeploymentService
-	3,  // 11: skep.v1.StartDeploymentRequest.options:type_name -> skep.v1.DeploymentOptions
-	1,  // 12: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
-	6,  // 13: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
-	8,  // 14: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
-	10, // 15: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
-	16, // 16: skep.v1.Deployments.ReportDeployment:input_type -> skep.v1.ReportDeploymentRequest
-	17, // 17: skep.v1.Deployments.ListDeployments:input_type -> skep.v1.ListDeploymentsRequest
-	18, // 18: skep.v1.Deployments.GetDeploymentLog:input_type -> skep.v1.GetDeploymentLogRequest
-	7,  // 19: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
-	9,  // 20: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
-	11, // 21: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
-	19, // 22: skep.v1.Deployments.ReportDeployment:output_type -> skep.v1.ReportDeploymentResponse
-	20, // 23: skep.v1.Deployments.ListDeployments:output_type -> skep.v1.ListDeploymentsResponse
-	21, // 24: skep.v1.Deployments.GetDeploymentLog:output_type -> skep.v1.GetDeploymentLogResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	16, // 0: skep.v1.Deployment.person:type_name -> skep.v1.Person
+	17, // 1: skep.v1.Deployment.started:type_name -> google.protobuf.Timestamp
+	8,  // 2: skep.v1.Deployment.services:type_name -> skep.v1.DeploymentService
+	17, // 3: skep.v1.Deployment.ended:type_name -> google.protobuf.Timestamp
+	6,  // 4: skep.v1.Deployment.options:type_name -> skep.v1.DeploymentOptions
+	7,  // 5: skep.v1.Deployment.messages:type_name -> skep.v1.DeploymentMessage
+	18, // 6: skep.v1.Deployment.stopped:type_name -> skep.v1.DeploymentSummary.State
+	0,  // 7: skep.v1.Deployment.phase:type_name -> skep.v1.Deployment.Phase
+	19, // 8: skep.v1.Deployment.failures:type_name -> skep.v1.DeploymentFailure
+	4,  // 9: skep.v1.DeploymentPart.definitions:type_name -> skep.v1.ServiceDefinition
+	15, // 10: skep.v1.ServiceDefinition.dependencies:type_name -> skep.v1.ServiceDefinition.Dependency
+	2,  // 11: skep.v1.EndedDeployments.deployments:type_name -> skep.v1.Deployment
+	20, // 12: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
+	1,  // 13: skep.v1.DeploymentMessage.kind:type_name -> skep.v1.DeploymentMessage.Kind
+	8,  // 14: skep.v1.StartDeploymentRequest.services:type_name -> skep.v1.DeploymentService
+	6,  // 15: skep.v1.StartDeploymentRequest.options:type_name -> skep.v1.DeploymentOptions
+	4,  // 16: skep.v1.StartDeploymentRequest.definitions:type_name -> skep.v1.ServiceDefinition
+	2,  // 17: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
+	21, // 18: skep.v1.GetDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	9,  // 19: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
+	11, // 20: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
+	13, // 21: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
+	22, // 22: skep.v1.Deployments.ReportDeployment:input_type -> skep.v1.ReportDeploymentRequest
+	23, // 23: skep.v1.Deployments.ListDeployments:input_type -> skep.v1.ListDeploymentsRequest
+	24, // 24: skep.v1.Deployments.GetDeploymentLog:input_type -> skep.v1.GetDeploymentLogRequest
+	10, // 25: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
+	12, // 26: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
+	14, // 27: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
+	25, // 28: skep.v1.Deployments.ReportDeployment:output_type -> skep.v1.ReportDeploymentResponse
+	26, // 29: skep.v1.Deployments.ListDeployments:output_type -> skep.v1.ListDeploymentsResponse
+	27, // 30: skep.v1.Deployments.GetDeploymentLog:output_type -> skep.v1.GetDeploymentLogResponse
+	25, // [25:31] is the sub-list for method output_type
+	19, // [19:25] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deployments_proto_init() }
@@ -1133,8 +1553,8 @@ func file_skep_v1_deployments_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deployments_proto_rawDesc), len(file_skep_v1_deployments_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   11,
+			NumEnums:      2,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

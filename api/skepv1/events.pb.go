@@ -57,6 +57,8 @@ type Event struct {
 	// For a task that was killed because its node ran out of memory: who held the most, the largest first. Users get only
 	// the services that they may see.
 	MemoryHolders []*MemoryHolder `protobuf:"bytes,16,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
+	// For a task that was killed for lack of memory: what ran out.
+	Shortage      *MemoryShortage `protobuf:"bytes,17,opt,name=shortage,proto3" json:"shortage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,6 +205,13 @@ func (x *Event) GetMemoryHolders() []*MemoryHolder {
 	return nil
 }
 
+func (x *Event) GetShortage() *MemoryShortage {
+	if x != nil {
+		return x.Shortage
+	}
+	return nil
+}
+
 // EventChunk is the payload of a resource of kind skep.events.
 type EventChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -312,11 +321,65 @@ func (x *ListEventsResponse) GetEvents() []*Event {
 	return nil
 }
 
+type MemoryShortage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task's limit in bytes; zero for none.
+	Limit int64 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	// True if the node ran out of memory, and not that limit.
+	OfNode        bool `protobuf:"varint,2,opt,name=of_node,json=ofNode,proto3" json:"of_node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemoryShortage) Reset() {
+	*x = MemoryShortage{}
+	mi := &file_skep_v1_events_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryShortage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryShortage) ProtoMessage() {}
+
+func (x *MemoryShortage) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_events_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryShortage.ProtoReflect.Descriptor instead.
+func (*MemoryShortage) Descriptor() ([]byte, []int) {
+	return file_skep_v1_events_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MemoryShortage) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *MemoryShortage) GetOfNode() bool {
+	if x != nil {
+		return x.OfNode
+	}
+	return false
+}
+
 var File_skep_v1_events_proto protoreflect.FileDescriptor
 
 const file_skep_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15skep/v1/reasons.proto\"\xc0\x03\n" +
+	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15skep/v1/reasons.proto\"\xf5\x03\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -334,14 +397,18 @@ const file_skep_v1_events_proto_rawDesc = "" +
 	"\x04host\x18\r \x01(\tR\x04host\x12\x18\n" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x121\n" +
 	"\x06lasted\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x06lasted\x12<\n" +
-	"\x0ememory_holders\x18\x10 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"g\n" +
+	"\x0ememory_holders\x18\x10 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\x123\n" +
+	"\bshortage\x18\x11 \x01(\v2\x17.skep.v1.MemoryShortageR\bshortage\"g\n" +
 	"\n" +
 	"EventChunk\x12&\n" +
 	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06events\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
 	"\tleader_id\x18\x03 \x01(\tR\bleaderId\"<\n" +
 	"\x12ListEventsResponse\x12&\n" +
-	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06eventsB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06events\"?\n" +
+	"\x0eMemoryShortage\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\x03R\x05limit\x12\x17\n" +
+	"\aof_node\x18\x02 \x01(\bR\x06ofNodeB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_events_proto_rawDescOnce sync.Once
@@ -355,26 +422,28 @@ func file_skep_v1_events_proto_rawDescGZIP() []byte {
 	return file_skep_v1_events_proto_rawDescData
 }
 
-var file_skep_v1_events_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_skep_v1_events_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_skep_v1_events_proto_goTypes = []any{
 	(*Event)(nil),                 // 0: skep.v1.Event
 	(*EventChunk)(nil),            // 1: skep.v1.EventChunk
 	(*ListEventsResponse)(nil),    // 2: skep.v1.ListEventsResponse
-	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
-	(*MemoryHolder)(nil),          // 5: skep.v1.MemoryHolder
+	(*MemoryShortage)(nil),        // 3: skep.v1.MemoryShortage
+	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
+	(*MemoryHolder)(nil),          // 6: skep.v1.MemoryHolder
 }
 var file_skep_v1_events_proto_depIdxs = []int32{
-	3, // 0: skep.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4, // 1: skep.v1.Event.lasted:type_name -> google.protobuf.Duration
-	5, // 2: skep.v1.Event.memory_holders:type_name -> skep.v1.MemoryHolder
-	0, // 3: skep.v1.EventChunk.events:type_name -> skep.v1.Event
-	0, // 4: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 0: skep.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5, // 1: skep.v1.Event.lasted:type_name -> google.protobuf.Duration
+	6, // 2: skep.v1.Event.memory_holders:type_name -> skep.v1.MemoryHolder
+	3, // 3: skep.v1.Event.shortage:type_name -> skep.v1.MemoryShortage
+	0, // 4: skep.v1.EventChunk.events:type_name -> skep.v1.Event
+	0, // 5: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_events_proto_init() }
@@ -389,7 +458,7 @@ func file_skep_v1_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_events_proto_rawDesc), len(file_skep_v1_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

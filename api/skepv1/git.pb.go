@@ -2126,8 +2126,10 @@ type StackVariables struct {
 	// Who set each variable. One that was stored before Skep 1.1.0 has no author, and counts as an admin's. An author
 	// without a value is an operator who has removed an admin's variable.
 	Authors map[string]*VariableAuthor `protobuf:"bytes,3,rep,name=authors,proto3" json:"authors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The value that each variable had before its last change.
-	Previous      map[string]*PreviousValue `protobuf:"bytes,4,rep,name=previous,proto3" json:"previous,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// For each variable, the newest earlier value that has run successfully, or else the one before its last change.
+	Previous map[string]*PreviousValue `protobuf:"bytes,4,rep,name=previous,proto3" json:"previous,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The last change of each variable. One that was stored before Skep 1.3.0 has none.
+	Changes       map[string]*VariableChange `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2190,17 +2192,88 @@ func (x *StackVariables) GetPrevious() map[string]*PreviousValue {
 	return nil
 }
 
+func (x *StackVariables) GetChanges() map[string]*VariableChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type VariableChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	At    *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
+	// True if it was a rollback, so that the previous value is the one that was rolled back from.
+	Rollback bool `protobuf:"varint,2,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// True if that has restored a value that had run successfully.
+	HasRun        bool `protobuf:"varint,3,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VariableChange) Reset() {
+	*x = VariableChange{}
+	mi := &file_skep_v1_git_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VariableChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VariableChange) ProtoMessage() {}
+
+func (x *VariableChange) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VariableChange.ProtoReflect.Descriptor instead.
+func (*VariableChange) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *VariableChange) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *VariableChange) GetRollback() bool {
+	if x != nil {
+		return x.Rollback
+	}
+	return false
+}
+
+func (x *VariableChange) GetHasRun() bool {
+	if x != nil {
+		return x.HasRun
+	}
+	return false
+}
+
 type PreviousValue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Value         string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	Author        *VariableAuthor        `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Value  string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	Author *VariableAuthor        `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	// True if a deployment has succeeded with it.
+	HasRun        bool `protobuf:"varint,3,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PreviousValue) Reset() {
 	*x = PreviousValue{}
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2285,7 @@ func (x *PreviousValue) String() string {
 func (*PreviousValue) ProtoMessage() {}
 
 func (x *PreviousValue) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2298,7 @@ func (x *PreviousValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValue.ProtoReflect.Descriptor instead.
 func (*PreviousValue) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PreviousValue) GetValue() string {
@@ -2242,6 +2315,13 @@ func (x *PreviousValue) GetAuthor() *VariableAuthor {
 	return nil
 }
 
+func (x *PreviousValue) GetHasRun() bool {
+	if x != nil {
+		return x.HasRun
+	}
+	return false
+}
+
 // VariableAuthor is the user who last changed a stored variable.
 type VariableAuthor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2256,7 +2336,7 @@ type VariableAuthor struct {
 
 func (x *VariableAuthor) Reset() {
 	*x = VariableAuthor{}
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2348,7 @@ func (x *VariableAuthor) String() string {
 func (*VariableAuthor) ProtoMessage() {}
 
 func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2361,7 @@ func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
 func (*VariableAuthor) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VariableAuthor) GetUser() string {
@@ -2317,7 +2397,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2409,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2422,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -2374,7 +2454,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2466,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2479,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -2445,7 +2525,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[28]
+	mi := &file_skep_v1_git_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +2537,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[28]
+	mi := &file_skep_v1_git_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +2550,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{28}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -2514,7 +2594,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[29]
+	mi := &file_skep_v1_git_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2606,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[29]
+	mi := &file_skep_v1_git_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2619,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{29}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -2582,7 +2662,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[30]
+	mi := &file_skep_v1_git_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2674,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[30]
+	mi := &file_skep_v1_git_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2687,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{30}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -2828,12 +2908,13 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x10ReportGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12*\n" +
 	"\x06status\x18\x02 \x01(\v2\x12.skep.v1.GitStatusR\x06status\"\x13\n" +
-	"\x11ReportGitResponse\"\xd0\x03\n" +
+	"\x11ReportGitResponse\"\xe5\x04\n" +
 	"\x0eStackVariables\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12@\n" +
 	"\x06values\x18\x02 \x03(\v2#.skep.v1.StackVariables.ValuesEntryB\x03\x80\x01\x01R\x06values\x12>\n" +
 	"\aauthors\x18\x03 \x03(\v2$.skep.v1.StackVariables.AuthorsEntryR\aauthors\x12A\n" +
-	"\bprevious\x18\x04 \x03(\v2%.skep.v1.StackVariables.PreviousEntryR\bprevious\x1a9\n" +
+	"\bprevious\x18\x04 \x03(\v2%.skep.v1.StackVariables.PreviousEntryR\bprevious\x12>\n" +
+	"\achanges\x18\x05 \x03(\v2$.skep.v1.StackVariables.ChangesEntryR\achanges\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
@@ -2842,10 +2923,18 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x05value:\x028\x01\x1aS\n" +
 	"\rPreviousEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
-	"\x05value\x18\x02 \x01(\v2\x16.skep.v1.PreviousValueR\x05value:\x028\x01\"[\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.skep.v1.PreviousValueR\x05value:\x028\x01\x1aS\n" +
+	"\fChangesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.skep.v1.VariableChangeR\x05value:\x028\x01\"q\n" +
+	"\x0eVariableChange\x12*\n" +
+	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1a\n" +
+	"\brollback\x18\x02 \x01(\bR\brollback\x12\x17\n" +
+	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\"t\n" +
 	"\rPreviousValue\x12\x19\n" +
 	"\x05value\x18\x01 \x01(\tB\x03\x80\x01\x01R\x05value\x12/\n" +
-	"\x06author\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x06author\"c\n" +
+	"\x06author\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x06author\x12\x17\n" +
+	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\"c\n" +
 	"\x0eVariableAuthor\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12'\n" +
@@ -2912,7 +3001,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -2941,25 +3030,27 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*ReportGitRequest)(nil),      // 24: skep.v1.ReportGitRequest
 	(*ReportGitResponse)(nil),     // 25: skep.v1.ReportGitResponse
 	(*StackVariables)(nil),        // 26: skep.v1.StackVariables
-	(*PreviousValue)(nil),         // 27: skep.v1.PreviousValue
-	(*VariableAuthor)(nil),        // 28: skep.v1.VariableAuthor
-	(*ListVariablesRequest)(nil),  // 29: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 30: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 31: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 32: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 33: skep.v1.SetVariablesResponse
-	nil,                           // 34: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 35: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 36: skep.v1.StackVariables.PreviousEntry
-	nil,                           // 37: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 38: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
-	(*Warning)(nil),               // 40: skep.v1.Warning
-	(*StackGrant)(nil),            // 41: skep.v1.StackGrant
+	(*VariableChange)(nil),        // 27: skep.v1.VariableChange
+	(*PreviousValue)(nil),         // 28: skep.v1.PreviousValue
+	(*VariableAuthor)(nil),        // 29: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 30: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 31: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 32: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 33: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 34: skep.v1.SetVariablesResponse
+	nil,                           // 35: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 36: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 37: skep.v1.StackVariables.PreviousEntry
+	nil,                           // 38: skep.v1.StackVariables.ChangesEntry
+	nil,                           // 39: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 40: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
+	(*Warning)(nil),               // 42: skep.v1.Warning
+	(*StackGrant)(nil),            // 43: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	38, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	38, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	40, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	40, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	8,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
 	7,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
@@ -2969,14 +3060,14 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	7,  // 8: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
 	7,  // 9: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 10: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	39, // 11: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	40, // 12: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	41, // 11: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	42, // 12: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
 	7,  // 13: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
 	10, // 14: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
 	9,  // 15: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
 	7,  // 16: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	40, // 17: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	41, // 18: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	42, // 17: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	43, // 18: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
 	4,  // 19: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
 	3,  // 20: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
 	8,  // 21: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
@@ -2985,40 +3076,43 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	1,  // 24: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
 	2,  // 25: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
 	8,  // 26: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	34, // 27: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	35, // 28: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	36, // 29: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
-	28, // 30: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
-	26, // 31: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	31, // 32: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	37, // 33: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	28, // 34: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	27, // 35: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
-	13, // 36: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	15, // 37: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	16, // 38: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
-	21, // 39: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	23, // 40: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	17, // 41: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	19, // 42: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	24, // 43: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	29, // 44: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	32, // 45: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	14, // 46: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	12, // 47: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	12, // 48: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
-	22, // 49: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	12, // 50: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	18, // 51: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	20, // 52: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	25, // 53: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	30, // 54: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	33, // 55: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	46, // [46:56] is the sub-list for method output_type
-	36, // [36:46] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	35, // 27: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	36, // 28: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	37, // 29: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
+	38, // 30: skep.v1.StackVariables.changes:type_name -> skep.v1.StackVariables.ChangesEntry
+	41, // 31: skep.v1.VariableChange.at:type_name -> google.protobuf.Timestamp
+	29, // 32: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
+	26, // 33: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	32, // 34: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	39, // 35: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	29, // 36: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	28, // 37: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	27, // 38: skep.v1.StackVariables.ChangesEntry.value:type_name -> skep.v1.VariableChange
+	13, // 39: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	15, // 40: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	16, // 41: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
+	21, // 42: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	23, // 43: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	17, // 44: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	19, // 45: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	24, // 46: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	30, // 47: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	33, // 48: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	14, // 49: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	12, // 50: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	12, // 51: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
+	22, // 52: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	12, // 53: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	18, // 54: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	20, // 55: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	25, // 56: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	31, // 57: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	34, // 58: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	49, // [49:59] is the sub-list for method output_type
+	39, // [39:49] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -3037,7 +3131,7 @@ func file_skep_v1_git_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

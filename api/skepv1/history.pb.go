@@ -44,7 +44,11 @@ type ServiceRevision struct {
 	// True if the revision was replaced or rolled back before its update succeeded.
 	Incomplete bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// The message of the deployment that made the revision.
-	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	// True if it was replaced while it kept failing after its deployment had succeeded.
+	Unstable bool `protobuf:"varint,9,opt,name=unstable,proto3" json:"unstable,omitempty"`
+	// The stack revision of its successor, if that is no longer retained.
+	ReplacedIn    uint64 `protobuf:"varint,10,opt,name=replaced_in,json=replacedIn,proto3" json:"replaced_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -135,6 +139,20 @@ func (x *ServiceRevision) GetMessage() string {
 	return ""
 }
 
+func (x *ServiceRevision) GetUnstable() bool {
+	if x != nil {
+		return x.Unstable
+	}
+	return false
+}
+
+func (x *ServiceRevision) GetReplacedIn() uint64 {
+	if x != nil {
+		return x.ReplacedIn
+	}
+	return 0
+}
+
 // StackHistory is the payload of a resource of kind skep.stack: an index of the revisions of a stack's services.
 type StackHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -154,7 +172,9 @@ type StackHistory struct {
 	// The recent revisions whose deployments have not deployed all their services.
 	Partial []uint64 `protobuf:"varint,8,rep,packed,name=partial,proto3" json:"partial,omitempty"`
 	// Set from the automatic rollback of a service without the label skep.rollback=stack until the next other deployment.
-	Failed        *FailedDeployment `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed *FailedDeployment `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The last releases that had worked when the newest revision began. The services retain their specs.
+	Working       []uint64 `protobuf:"varint,10,rep,packed,name=working,proto3" json:"working,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +268,13 @@ func (x *StackHistory) GetPartial() []uint64 {
 func (x *StackHistory) GetFailed() *FailedDeployment {
 	if x != nil {
 		return x.Failed
+	}
+	return nil
+}
+
+func (x *StackHistory) GetWorking() []uint64 {
+	if x != nil {
+		return x.Working
 	}
 	return nil
 }
@@ -653,7 +680,9 @@ type RevisionInfo struct {
 	// True if the revision was replaced or rolled back before its update succeeded.
 	Incomplete bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// The message of the deployment that made the revision.
-	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
+	// True if it was replaced while it kept failing after its deployment had succeeded.
+	Unstable      bool `protobuf:"varint,8,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,10 +766,17 @@ func (x *RevisionInfo) GetMessage() string {
 	return ""
 }
 
+func (x *RevisionInfo) GetUnstable() bool {
+	if x != nil {
+		return x.Unstable
+	}
+	return false
+}
+
 type ReturnToRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	// The revision number. Zero selects the newest earlier one that has succeeded, and differs in more than a restart.
+	// The revision number. Zero selects the newest earlier release that has worked.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The expected version of the service. The call fails if the service has changed since. Zero skips this check.
 	ServiceVersion uint64 `protobuf:"varint,3,opt,name=service_version,json=serviceVersion,proto3" json:"service_version,omitempty"`
@@ -823,7 +859,11 @@ type RollbackOptions struct {
 	// Also restore the jobs and migrations of a stack, which runs them.
 	Jobs bool `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	// Limits the wait for the verdict. Zero means the default.
-	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Consent to what a rollback otherwise keeps: guards of routes, addresses of ports, labels for backups, and mounts.
+	Accept bool `protobuf:"varint,4,opt,name=accept,proto3" json:"accept,omitempty"`
+	// Keep the number of tasks of services that were scaled, as a rollback without a revision does.
+	KeepReplicas  bool `protobuf:"varint,5,opt,name=keep_replicas,json=keepReplicas,proto3" json:"keep_replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -879,12 +919,26 @@ func (x *RollbackOptions) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *RollbackOptions) GetAccept() bool {
+	if x != nil {
+		return x.Accept
+	}
+	return false
+}
+
+func (x *RollbackOptions) GetKeepReplicas() bool {
+	if x != nil {
+		return x.KeepReplicas
+	}
+	return false
+}
+
 // RollbackDetails says what a rollback leaves as it is, and where its verdict will be.
 type RollbackDetails struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The commit or message of the deployment that made the revision, if any.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	// The services that keep their current version, or a current secret value.
+	// The services, settings and values of secrets that stay.
 	Kept []*KeptService `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
 	// The summary of the rollback, and its stack. Both are empty if the swarm keeps none, or nothing was changed.
 	Stack     string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1245,7 +1299,9 @@ type StackRevisionInfo struct {
 	// True if its deployment has not deployed all services, or the update of one has not succeeded.
 	Incomplete bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// The message of its deployment.
-	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
+	// True if the revision of one of its services is unstable.
+	Unstable      bool `protobuf:"varint,8,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1329,10 +1385,17 @@ func (x *StackRevisionInfo) GetMessage() string {
 	return ""
 }
 
+func (x *StackRevisionInfo) GetUnstable() bool {
+	if x != nil {
+		return x.Unstable
+	}
+	return false
+}
+
 type ReturnStackToRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// The revision number. Zero selects the newest earlier one that has succeeded, and differs in more than a restart.
+	// The revision number. Zero selects the newest earlier release that has worked.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The ID of the expected plan. The call fails if the plan has changed since. Empty skips this check.
 	PlanId string `protobuf:"bytes,3,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
@@ -1481,7 +1544,7 @@ var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xf6\x01\n" +
+	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xb3\x02\n" +
 	"\x0fServiceRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12*\n" +
@@ -1492,7 +1555,11 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\"\xf3\x02\n" +
+	"\amessage\x18\b \x01(\tR\amessage\x12\x1a\n" +
+	"\bunstable\x18\t \x01(\bR\bunstable\x12\x1f\n" +
+	"\vreplaced_in\x18\n" +
+	" \x01(\x04R\n" +
+	"replacedIn\"\x8d\x03\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1502,7 +1569,9 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x11deployment_digest\x18\x06 \x01(\tR\x10deploymentDigest\x12/\n" +
 	"\x13deployment_revision\x18\a \x01(\x04R\x12deploymentRevision\x12\x18\n" +
 	"\apartial\x18\b \x03(\x04R\apartial\x121\n" +
-	"\x06failed\x18\t \x01(\v2\x19.skep.v1.FailedDeploymentR\x06failed\"F\n" +
+	"\x06failed\x18\t \x01(\v2\x19.skep.v1.FailedDeploymentR\x06failed\x12\x18\n" +
+	"\aworking\x18\n" +
+	" \x03(\x04R\aworking\"F\n" +
 	"\x10FailedDeployment\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"r\n" +
@@ -1530,7 +1599,7 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\"\x80\x01\n" +
 	"\x15ListRevisionsResponse\x123\n" +
 	"\trevisions\x18\x01 \x03(\v2\x15.skep.v1.RevisionInfoR\trevisions\x122\n" +
-	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\xea\x01\n" +
+	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\x86\x02\n" +
 	"\fRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1540,18 +1609,21 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\a \x01(\tR\amessage\"\xbe\x01\n" +
+	"\amessage\x18\a \x01(\tR\amessage\x12\x1a\n" +
+	"\bunstable\x18\b \x01(\bR\bunstable\"\xbe\x01\n" +
 	"\x0fReturnToRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
 	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x122\n" +
-	"\aoptions\x18\x05 \x01(\v2\x18.skep.v1.RollbackOptionsR\aoptions\"t\n" +
+	"\aoptions\x18\x05 \x01(\v2\x18.skep.v1.RollbackOptionsR\aoptions\"\xb1\x01\n" +
 	"\x0fRollbackOptions\x12\x18\n" +
 	"\asecrets\x18\x01 \x01(\bR\asecrets\x12\x12\n" +
 	"\x04jobs\x18\x02 \x01(\bR\x04jobs\x123\n" +
-	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xb6\x01\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x16\n" +
+	"\x06accept\x18\x04 \x01(\bR\x06accept\x12#\n" +
+	"\rkeep_replicas\x18\x05 \x01(\bR\fkeepReplicas\"\xb6\x01\n" +
 	"\x0fRollbackDetails\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12(\n" +
 	"\x04kept\x18\x02 \x03(\v2\x14.skep.v1.KeptServiceR\x04kept\x12\x14\n" +
@@ -1576,7 +1648,7 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x19ListStackRevisionsRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"V\n" +
 	"\x1aListStackRevisionsResponse\x128\n" +
-	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\xe9\x01\n" +
+	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\x85\x02\n" +
 	"\x11StackRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1586,7 +1658,8 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\a \x01(\tR\amessage\"\xaa\x01\n" +
+	"\amessage\x18\a \x01(\tR\amessage\x12\x1a\n" +
+	"\bunstable\x18\b \x01(\bR\bunstable\"\xaa\x01\n" +
 	"\x14ReturnStackToRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x17\n" +

@@ -505,9 +505,10 @@ type TaskFault struct {
 	// For KIND_DOCKER_WRITER, the short IDs of those containers, sorted. Scoped users do not get them.
 	DockerContainers []string `protobuf:"bytes,5,rep,name=docker_containers,json=dockerContainers,proto3" json:"docker_containers,omitempty"`
 	// For KIND_OUT_OF_MEMORY, as in StatusReason.
-	MemoryHolders []*MemoryHolder `protobuf:"bytes,6,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemoryHolders   []*MemoryHolder `protobuf:"bytes,6,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
+	NodeOutOfMemory bool            `protobuf:"varint,7,opt,name=node_out_of_memory,json=nodeOutOfMemory,proto3" json:"node_out_of_memory,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskFault) Reset() {
@@ -580,6 +581,13 @@ func (x *TaskFault) GetMemoryHolders() []*MemoryHolder {
 		return x.MemoryHolders
 	}
 	return nil
+}
+
+func (x *TaskFault) GetNodeOutOfMemory() bool {
+	if x != nil {
+		return x.NodeOutOfMemory
+	}
+	return false
 }
 
 type ReportResponse struct {
@@ -2477,14 +2485,15 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\apartial\x18\x05 \x01(\bR\apartial\x12#\n" +
 	"\rempty_volumes\x18\x06 \x03(\tR\femptyVolumes\"&\n" +
 	"\x0eDismissedPaths\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xaf\x03\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xdc\x03\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12+\n" +
 	"\x11docker_containers\x18\x05 \x03(\tR\x10dockerContainers\x12<\n" +
-	"\x0ememory_holders\x18\x06 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"\xa6\x01\n" +
+	"\x0ememory_holders\x18\x06 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\x12+\n" +
+	"\x12node_out_of_memory\x18\a \x01(\bR\x0fnodeOutOfMemory\"\xa6\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +

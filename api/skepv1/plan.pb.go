@@ -136,14 +136,16 @@ type StackPlan struct {
 	Steps []*PlannedStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	// True if the leader has a running or failed deployment of the stack, which this one supersedes.
 	Supersedes bool `protobuf:"varint,3,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
-	// True if the leader can run the deployment with all its options, and report its progress.
+	// True for the deployment of a stack.
 	LeaderDeploys bool `protobuf:"varint,4,opt,name=leader_deploys,json=leaderDeploys,proto3" json:"leader_deploys,omitempty"`
 	// True if the leader also records the message of a deployment.
 	RecordsMessage bool `protobuf:"varint,5,opt,name=records_message,json=recordsMessage,proto3" json:"records_message,omitempty"`
 	// The warnings about the files that belong to no step. Only `skep deploy --plan --json` sets them.
 	WarningDetails []*Warning `protobuf:"bytes,6,rep,name=warning_details,json=warningDetails,proto3" json:"warning_details,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What happens only with the user's consent. Without it, a deployment changes nothing, and a rollback keeps these.
+	Consents      []*RequiredConsent `protobuf:"bytes,7,rep,name=consents,proto3" json:"consents,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StackPlan) Reset() {
@@ -218,6 +220,68 @@ func (x *StackPlan) GetWarningDetails() []*Warning {
 	return nil
 }
 
+func (x *StackPlan) GetConsents() []*RequiredConsent {
+	if x != nil {
+		return x.Consents
+	}
+	return nil
+}
+
+// RequiredConsent is a change that may hide data, end backups or let more clients in.
+type RequiredConsent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The service that it concerns, if any.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// What follows from the change, as one sentence.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequiredConsent) Reset() {
+	*x = RequiredConsent{}
+	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequiredConsent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequiredConsent) ProtoMessage() {}
+
+func (x *RequiredConsent) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequiredConsent.ProtoReflect.Descriptor instead.
+func (*RequiredConsent) Descriptor() ([]byte, []int) {
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RequiredConsent) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *RequiredConsent) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type PlannedStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "network", "secret", "config" or "service".
@@ -264,7 +328,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	mi := &file_skep_v1_plan_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -276,7 +340,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	mi := &file_skep_v1_plan_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -289,7 +353,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PlannedStep) GetKind() string {
@@ -446,7 +510,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_skep_v1_plan_proto_msgTypes[3]
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +522,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[3]
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +535,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SettingChange) GetWhat() string {
@@ -511,7 +575,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	mi := &file_skep_v1_plan_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +587,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	mi := &file_skep_v1_plan_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +600,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Warning) GetCode() string {
@@ -580,7 +644,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
 	"\binactive\x18\a \x03(\tR\binactive\x12'\n" +
-	"\x0fonly_privileges\x18\b \x01(\bR\x0eonlyPrivileges\"\xf2\x01\n" +
+	"\x0fonly_privileges\x18\b \x01(\bR\x0eonlyPrivileges\"\xa8\x02\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
@@ -589,7 +653,11 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"supersedes\x12%\n" +
 	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
 	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\x129\n" +
-	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xfd\x04\n" +
+	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\x124\n" +
+	"\bconsents\x18\a \x03(\v2\x18.skep.v1.RequiredConsentR\bconsents\"?\n" +
+	"\x0fRequiredConsent\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xfd\x04\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -638,30 +706,32 @@ func file_skep_v1_plan_proto_rawDescGZIP() []byte {
 	return file_skep_v1_plan_proto_rawDescData
 }
 
-var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_skep_v1_plan_proto_goTypes = []any{
 	(*PlanStackRequest)(nil), // 0: skep.v1.PlanStackRequest
 	(*StackPlan)(nil),        // 1: skep.v1.StackPlan
-	(*PlannedStep)(nil),      // 2: skep.v1.PlannedStep
-	(*SettingChange)(nil),    // 3: skep.v1.SettingChange
-	(*Warning)(nil),          // 4: skep.v1.Warning
-	(*Refusal)(nil),          // 5: skep.v1.Refusal
-	(*StackGrant)(nil),       // 6: skep.v1.StackGrant
+	(*RequiredConsent)(nil),  // 2: skep.v1.RequiredConsent
+	(*PlannedStep)(nil),      // 3: skep.v1.PlannedStep
+	(*SettingChange)(nil),    // 4: skep.v1.SettingChange
+	(*Warning)(nil),          // 5: skep.v1.Warning
+	(*Refusal)(nil),          // 6: skep.v1.Refusal
+	(*StackGrant)(nil),       // 7: skep.v1.StackGrant
 }
 var file_skep_v1_plan_proto_depIdxs = []int32{
-	2, // 0: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
-	4, // 1: skep.v1.StackPlan.warning_details:type_name -> skep.v1.Warning
-	3, // 2: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
-	5, // 3: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
-	4, // 4: skep.v1.PlannedStep.warning_details:type_name -> skep.v1.Warning
-	6, // 5: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
-	0, // 6: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
-	1, // 7: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
-	7, // [7:8] is the sub-list for method output_type
-	6, // [6:7] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	3, // 0: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
+	5, // 1: skep.v1.StackPlan.warning_details:type_name -> skep.v1.Warning
+	2, // 2: skep.v1.StackPlan.consents:type_name -> skep.v1.RequiredConsent
+	4, // 3: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
+	6, // 4: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
+	5, // 5: skep.v1.PlannedStep.warning_details:type_name -> skep.v1.Warning
+	7, // 6: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
+	0, // 7: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
+	1, // 8: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_plan_proto_init() }
@@ -678,7 +748,7 @@ func file_skep_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_plan_proto_rawDesc), len(file_skep_v1_plan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -68,6 +68,10 @@ const (
 	StatusReason_CODE_NEVER_HEALTHY StatusReason_Code = 43
 	// Its program has not run, because its node cannot start tasks, as with a full disk.
 	StatusReason_CODE_NODE_CANNOT_START StatusReason_Code = 44
+	// The kernel has killed one of its processes for lack of memory. The next code accompanies this one if the node had
+	// none left, and the task was within its limit.
+	StatusReason_CODE_OUT_OF_MEMORY      StatusReason_Code = 45
+	StatusReason_CODE_NODE_OUT_OF_MEMORY StatusReason_Code = 46
 	// A node stopped responding together with most others.
 	StatusReason_CODE_MASS_OUTAGE StatusReason_Code = 60
 	StatusReason_CODE_SHUT_DOWN   StatusReason_Code = 61
@@ -101,6 +105,8 @@ var (
 		42: "CODE_FORMER_MOUNT",
 		43: "CODE_NEVER_HEALTHY",
 		44: "CODE_NODE_CANNOT_START",
+		45: "CODE_OUT_OF_MEMORY",
+		46: "CODE_NODE_OUT_OF_MEMORY",
 		60: "CODE_MASS_OUTAGE",
 		61: "CODE_SHUT_DOWN",
 		62: "CODE_LEASES_EXPIRED",
@@ -129,6 +135,8 @@ var (
 		"CODE_FORMER_MOUNT":           42,
 		"CODE_NEVER_HEALTHY":          43,
 		"CODE_NODE_CANNOT_START":      44,
+		"CODE_OUT_OF_MEMORY":          45,
+		"CODE_NODE_OUT_OF_MEMORY":     46,
 		"CODE_MASS_OUTAGE":            60,
 		"CODE_SHUT_DOWN":              61,
 		"CODE_LEASES_EXPIRED":         62,
@@ -175,6 +183,8 @@ type StatusReason struct {
 	Output string `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
 	// For a task that was killed because its node ran out of memory: who held the most, the largest first.
 	MemoryHolders []*MemoryHolder `protobuf:"bytes,5,rep,name=memory_holders,json=memoryHolders,proto3" json:"memory_holders,omitempty"`
+	// For CODE_OUT_OF_MEMORY: the limit of the task in bytes; zero for none.
+	MemoryLimit   int64 `protobuf:"varint,6,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +254,13 @@ func (x *StatusReason) GetMemoryHolders() []*MemoryHolder {
 	return nil
 }
 
+func (x *StatusReason) GetMemoryLimit() int64 {
+	if x != nil {
+		return x.MemoryLimit
+	}
+	return 0
+}
+
 // MemoryHolder is a service whose tasks held much of a node's memory when the node ran out of it.
 type MemoryHolder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -301,13 +318,14 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xe9\x06\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xc1\a\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
 	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\x12<\n" +
-	"\x0ememory_holders\x18\x05 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\"\x95\x05\n" +
+	"\x0ememory_holders\x18\x05 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\x12!\n" +
+	"\fmemory_limit\x18\x06 \x01(\x03R\vmemoryLimit\"\xca\x05\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -331,7 +349,9 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
 	"\x11CODE_FORMER_MOUNT\x10*\x12\x16\n" +
 	"\x12CODE_NEVER_HEALTHY\x10+\x12\x1a\n" +
-	"\x16CODE_NODE_CANNOT_START\x10,\x12\x14\n" +
+	"\x16CODE_NODE_CANNOT_START\x10,\x12\x16\n" +
+	"\x12CODE_OUT_OF_MEMORY\x10-\x12\x1b\n" +
+	"\x17CODE_NODE_OUT_OF_MEMORY\x10.\x12\x14\n" +
 	"\x10CODE_MASS_OUTAGE\x10<\x12\x12\n" +
 	"\x0eCODE_SHUT_DOWN\x10=\x12\x17\n" +
 	"\x13CODE_LEASES_EXPIRED\x10>\"C\n" +

@@ -544,7 +544,9 @@ type Rollout struct {
 	// For a rollback: true once it has had a slot, so that scaling to zero does not complete it.
 	HadSlots bool `protobuf:"varint,23,opt,name=had_slots,json=hadSlots,proto3" json:"had_slots,omitempty"`
 	// For a job or a migration: true once its failures have failed its deployment. It then starts no further attempt.
-	Abandoned     bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Abandoned bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// For a return to the previous spec: the settings that have not returned.
+	Kept          []*KeptService `protobuf:"bytes,25,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -747,6 +749,13 @@ func (x *Rollout) GetAbandoned() bool {
 	return false
 }
 
+func (x *Rollout) GetKept() []*KeptService {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 // RolloutSlot is a replica number, or a node in the global mode.
 type RolloutSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -811,9 +820,11 @@ type RolloutCause struct {
 	Detail string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	At     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
 	// The part of error, and of detail, that quotes the output of the task's container.
-	Output        string `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Output string `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
+	// True if the task was killed because its node ran out of memory.
+	NodeOutOfMemory bool `protobuf:"varint,7,opt,name=node_out_of_memory,json=nodeOutOfMemory,proto3" json:"node_out_of_memory,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RolloutCause) Reset() {
@@ -886,6 +897,13 @@ func (x *RolloutCause) GetOutput() string {
 		return x.Output
 	}
 	return ""
+}
+
+func (x *RolloutCause) GetNodeOutOfMemory() bool {
+	if x != nil {
+		return x.NodeOutOfMemory
+	}
+	return false
 }
 
 // RolloutWait says what a rollout waits for.
@@ -1048,7 +1066,7 @@ type RolloutProgress struct {
 	Starting uint32 `protobuf:"varint,23,opt,name=starting,proto3" json:"starting,omitempty"`
 	// What is wrong with the tasks, but does not fail the rollout.
 	Warnings []string `protobuf:"bytes,24,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// What the last automatic rollback has undone that a user may not expect, while it is the current rollout.
+	// What the last automatic rollback has kept that a user may not expect, while it is the current rollout.
 	RollbackWarnings []string `protobuf:"bytes,25,rep,name=rollback_warnings,json=rollbackWarnings,proto3" json:"rollback_warnings,omitempty"`
 	// True if the service is healthy, and each of its tasks has served for the monitor period.
 	StayedUp bool `protobuf:"varint,26,opt,name=stayed_up,json=stayedUp,proto3" json:"stayed_up,omitempty"`
@@ -1348,9 +1366,11 @@ type TaskFailure struct {
 	// True if another attempt would fail in the same way, as with a wrong mount path.
 	Permanent bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	// True if it was stopped before its health check ever succeeded.
-	NeverHealthy  bool `protobuf:"varint,4,opt,name=never_healthy,json=neverHealthy,proto3" json:"never_healthy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NeverHealthy bool `protobuf:"varint,4,opt,name=never_healthy,json=neverHealthy,proto3" json:"never_healthy,omitempty"`
+	// True if it was killed because its node ran out of memory.
+	NodeOutOfMemory bool `protobuf:"varint,5,opt,name=node_out_of_memory,json=nodeOutOfMemory,proto3" json:"node_out_of_memory,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskFailure) Reset() {
@@ -1411,11 +1431,18 @@ func (x *TaskFailure) GetNeverHealthy() bool {
 	return false
 }
 
+func (x *TaskFailure) GetNodeOutOfMemory() bool {
+	if x != nil {
+		return x.NodeOutOfMemory
+	}
+	return false
+}
+
 var File_skep_v1_rollouts_proto protoreflect.FileDescriptor
 
 const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
-	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x03\n" +
+	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fskep/v1/deploymentrecords.proto\"\x86\x03\n" +
 	"\x0fServiceRollouts\x12,\n" +
 	"\brollouts\x18\x01 \x03(\v2\x10.skep.v1.RolloutR\brollouts\x12<\n" +
 	"\bprevious\x18\x02 \x01(\x0e2 .skep.v1.ServiceRollouts.VerdictR\bprevious\x12!\n" +
@@ -1427,7 +1454,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +
 	"\x0fVERDICT_UNTRIED\x10\x02\x12\x12\n" +
-	"\x0eVERDICT_STABLE\x10\x03\"\xad\v\n" +
+	"\x0eVERDICT_STABLE\x10\x03\"\xd7\v\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.skep.v1.Rollout.KindR\x04kind\x12,\n" +
@@ -1455,7 +1482,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\fskips_canary\x18\x15 \x01(\bR\vskipsCanary\x12\x16\n" +
 	"\x06forced\x18\x16 \x01(\bR\x06forced\x12\x1b\n" +
 	"\thad_slots\x18\x17 \x01(\bR\bhadSlots\x12\x1c\n" +
-	"\tabandoned\x18\x18 \x01(\bR\tabandoned\"\x80\x01\n" +
+	"\tabandoned\x18\x18 \x01(\bR\tabandoned\x12(\n" +
+	"\x04kept\x18\x19 \x03(\v2\x14.skep.v1.KeptServiceR\x04kept\"\x80\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CREATE\x10\x01\x12\x0f\n" +
@@ -1482,14 +1510,15 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x13STOP_FIRST_OLD_NODE\x10\x05\">\n" +
 	"\vRolloutSlot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xf7\x02\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xa4\x03\n" +
 	"\fRolloutCause\x12.\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1a.skep.v1.RolloutCause.CodeR\x04code\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
 	"\x05error\x18\x03 \x01(\tB\x03\x80\x01\x01R\x05error\x12\x1b\n" +
 	"\x06detail\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06detail\x12*\n" +
 	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1b\n" +
-	"\x06output\x18\x06 \x01(\tB\x03\x80\x01\x01R\x06output\"\x9c\x01\n" +
+	"\x06output\x18\x06 \x01(\tB\x03\x80\x01\x01R\x06output\x12+\n" +
+	"\x12node_out_of_memory\x18\a \x01(\bR\x0fnodeOutOfMemory\"\x9c\x01\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CODE_TASK_FAILED\x10\x01\x12\x12\n" +
@@ -1555,12 +1584,13 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\achanged\x18\x01 \x03(\v2$.skep.v1.RolloutChanges.ChangedEntryR\achanged\x1aT\n" +
 	"\fChangedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12.\n" +
-	"\x05value\x18\x02 \x01(\v2\x18.skep.v1.RolloutProgressR\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.skep.v1.RolloutProgressR\x05value:\x028\x01\"\xaa\x01\n" +
 	"\vTaskFailure\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1c\n" +
 	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12#\n" +
-	"\rnever_healthy\x18\x04 \x01(\bR\fneverHealthyB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rnever_healthy\x18\x04 \x01(\bR\fneverHealthy\x12+\n" +
+	"\x12node_out_of_memory\x18\x05 \x01(\bR\x0fnodeOutOfMemoryB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_rollouts_proto_rawDescOnce sync.Once
@@ -1594,7 +1624,8 @@ var file_skep_v1_rollouts_proto_goTypes = []any{
 	(*TaskFailure)(nil),           // 14: skep.v1.TaskFailure
 	nil,                           // 15: skep.v1.RolloutChanges.ChangedEntry
 	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*KeptService)(nil),           // 17: skep.v1.KeptService
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
 }
 var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	7,  // 0: skep.v1.ServiceRollouts.rollouts:type_name -> skep.v1.Rollout
@@ -1610,24 +1641,25 @@ var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	8,  // 10: skep.v1.Rollout.failed_slots:type_name -> skep.v1.RolloutSlot
 	10, // 11: skep.v1.Rollout.waiting:type_name -> skep.v1.RolloutWait
 	3,  // 12: skep.v1.Rollout.stop_first:type_name -> skep.v1.Rollout.StopFirst
-	4,  // 13: skep.v1.RolloutCause.code:type_name -> skep.v1.RolloutCause.Code
-	16, // 14: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
-	5,  // 15: skep.v1.RolloutWait.code:type_name -> skep.v1.RolloutWait.Code
-	16, // 16: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	7,  // 17: skep.v1.RolloutProgress.rollout:type_name -> skep.v1.Rollout
-	7,  // 18: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
-	14, // 19: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
-	14, // 20: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
-	14, // 21: skep.v1.RolloutProgress.restarted:type_name -> skep.v1.TaskFailure
-	17, // 22: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
-	17, // 23: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
-	15, // 24: skep.v1.RolloutChanges.changed:type_name -> skep.v1.RolloutChanges.ChangedEntry
-	12, // 25: skep.v1.RolloutChanges.ChangedEntry.value:type_name -> skep.v1.RolloutProgress
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	17, // 13: skep.v1.Rollout.kept:type_name -> skep.v1.KeptService
+	4,  // 14: skep.v1.RolloutCause.code:type_name -> skep.v1.RolloutCause.Code
+	16, // 15: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
+	5,  // 16: skep.v1.RolloutWait.code:type_name -> skep.v1.RolloutWait.Code
+	16, // 17: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	7,  // 18: skep.v1.RolloutProgress.rollout:type_name -> skep.v1.Rollout
+	7,  // 19: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
+	14, // 20: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
+	14, // 21: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
+	14, // 22: skep.v1.RolloutProgress.restarted:type_name -> skep.v1.TaskFailure
+	18, // 23: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
+	18, // 24: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
+	15, // 25: skep.v1.RolloutChanges.changed:type_name -> skep.v1.RolloutChanges.ChangedEntry
+	12, // 26: skep.v1.RolloutChanges.ChangedEntry.value:type_name -> skep.v1.RolloutProgress
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_rollouts_proto_init() }
@@ -1635,6 +1667,7 @@ func file_skep_v1_rollouts_proto_init() {
 	if File_skep_v1_rollouts_proto != nil {
 		return
 	}
+	file_skep_v1_deploymentrecords_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -211,7 +211,9 @@ type RotateSecretResponse struct {
 	// The services that are updated to the new value.
 	Services []*RotatedService `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
 	// Earlier values that were removed because they were no longer in use.
-	Removed       []string `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`
+	Removed []string `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`
+	// True if the secret had already been rolled back.
+	Unchanged     bool `protobuf:"varint,6,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +281,13 @@ func (x *RotateSecretResponse) GetRemoved() []string {
 		return x.Removed
 	}
 	return nil
+}
+
+func (x *RotateSecretResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 type RotatedService struct {
@@ -375,14 +384,15 @@ const file_skep_v1_secrets_proto_rawDesc = "" +
 	"\x13PlanRotationRequest\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1a\n" +
 	"\brollback\x18\x02 \x01(\bR\brollback\x12\x12\n" +
-	"\x04skip\x18\x03 \x03(\tR\x04skip\"\xbd\x01\n" +
+	"\x04skip\x18\x03 \x03(\tR\x04skip\"\xdb\x01\n" +
 	"\x14RotateSecretResponse\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +
 	"\vformer_name\x18\x03 \x01(\tR\n" +
 	"formerName\x123\n" +
 	"\bservices\x18\x04 \x03(\v2\x17.skep.v1.RotatedServiceR\bservices\x12\x18\n" +
-	"\aremoved\x18\x05 \x03(\tR\aremoved\"\x7f\n" +
+	"\aremoved\x18\x05 \x03(\tR\aremoved\x12\x1c\n" +
+	"\tunchanged\x18\x06 \x01(\bR\tunchanged\"\x7f\n" +
 	"\x0eRotatedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +

@@ -33,7 +33,8 @@ const (
 type SecretsClient interface {
 	// Rotate sets a new value for a secret and updates the services that use it.
 	Rotate(ctx context.Context, in *RotateSecretRequest, opts ...grpc.CallOption) (*RotateSecretResponse, error)
-	// Rollback restores the value that the last rotation or rollback replaced.
+	// Rollback restores the newest earlier value that has run successfully, or else the previous one. Repeating it
+	// changes nothing.
 	Rollback(ctx context.Context, in *RollbackSecretRequest, opts ...grpc.CallOption) (*RotateSecretResponse, error)
 	// PlanRotation returns the effect of Rotate or Rollback on services, without changing anything.
 	PlanRotation(ctx context.Context, in *PlanRotationRequest, opts ...grpc.CallOption) (*StackPlan, error)
@@ -83,7 +84,8 @@ func (c *secretsClient) PlanRotation(ctx context.Context, in *PlanRotationReques
 type SecretsServer interface {
 	// Rotate sets a new value for a secret and updates the services that use it.
 	Rotate(context.Context, *RotateSecretRequest) (*RotateSecretResponse, error)
-	// Rollback restores the value that the last rotation or rollback replaced.
+	// Rollback restores the newest earlier value that has run successfully, or else the previous one. Repeating it
+	// changes nothing.
 	Rollback(context.Context, *RollbackSecretRequest) (*RotateSecretResponse, error)
 	// PlanRotation returns the effect of Rotate or Rollback on services, without changing anything.
 	PlanRotation(context.Context, *PlanRotationRequest) (*StackPlan, error)

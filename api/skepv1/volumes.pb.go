@@ -460,9 +460,11 @@ type SlotVolumesResponse struct {
 	// After AssignVolumes: the replicas that keep the former home as a separate copy.
 	Separated []string `protobuf:"bytes,14,rep,name=separated,proto3" json:"separated,omitempty"`
 	// After AssignVolumes and ReleaseVolumes: the standby copies that are now kept, because of ignore_standby.
-	Kept          []*ListedCopy `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Kept []*ListedCopy `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
+	// After DismissVolumes: true if the service is a migration that no longer has to run again.
+	DismissedRerun bool `protobuf:"varint,16,opt,name=dismissed_rerun,json=dismissedRerun,proto3" json:"dismissed_rerun,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SlotVolumesResponse) Reset() {
@@ -542,6 +544,13 @@ func (x *SlotVolumesResponse) GetKept() []*ListedCopy {
 		return x.Kept
 	}
 	return nil
+}
+
+func (x *SlotVolumesResponse) GetDismissedRerun() bool {
+	if x != nil {
+		return x.DismissedRerun
+	}
+	return false
 }
 
 // ListedCopy is a local volume on one node.
@@ -1290,7 +1299,7 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
 	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
-	"\aservice\x18\x01 \x01(\tR\aservice\"\xa3\x02\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\"\xcc\x02\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12'\n" +
 	"\x0fdismissed_paths\x18\n" +
@@ -1299,7 +1308,8 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x06copies\x18\f \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12\x1a\n" +
 	"\bswitched\x18\r \x03(\tR\bswitched\x12\x1c\n" +
 	"\tseparated\x18\x0e \x03(\tR\tseparated\x12'\n" +
-	"\x04kept\x18\x0f \x03(\v2\x13.skep.v1.ListedCopyR\x04kept\"\xe3\x04\n" +
+	"\x04kept\x18\x0f \x03(\v2\x13.skep.v1.ListedCopyR\x04kept\x12'\n" +
+	"\x0fdismissed_rerun\x18\x10 \x01(\bR\x0edismissedRerun\"\xe3\x04\n" +
 	"\n" +
 	"ListedCopy\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x17\n" +

@@ -27,7 +27,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/ca"
 	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
+	"github.com/skep-dev/skep/internal/control/deployer"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
+	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/eventlog"
 	"github.com/skep-dev/skep/internal/control/features"
@@ -195,6 +197,7 @@ func (r *managerRole) register(m *member) {
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
 	responses := usage.Responses()
 	status.Autoscaler, status.Responses = scaler, responses
+	progress := new(deployprogress.Board)
 	r.deploymentLogs = &deploylogs.Store{NodeID: m.creds.NodeID(), Dir: deploymentLogDir(m.cfg.DataRoot), Reach: r.reach}
 	mover, backups := r.newVolumeControllers(m, tunnels, images)
 	status.Volumes = r.volumeDialer(tunnels)
@@ -218,7 +221,7 @@ func (r *managerRole) register(m *member) {
 		api.RegisterLogsServer(s, broker)
 		features.Register(s, operations, features.Nodes{
 			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
-			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs,
+			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs, DeploymentProgress: progress,
 		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)
@@ -239,7 +242,8 @@ func (r *managerRole) register(m *member) {
 		responses.Run, mover.Run, backups.Run, r.events.Run, status.MarkRegressions,
 	}
 	if m.cfg.server != nil {
-		r.lead = append(r.lead, func(ctx context.Context) error { return m.cfg.server.RunDeployments(ctx, r.replica, r.deploymentLogs) })
+		deployments := deployer.Deployer{State: r.replica, Services: m.cfg.server, Logs: r.deploymentLogs, Progress: progress, Log: r.log}
+		r.lead = append(r.lead, deployments.Run)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
+	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
 	"github.com/skep-dev/skep/internal/control/features/disks"
@@ -39,11 +40,12 @@ import (
 
 // Nodes is how services reach the nodes. They do without whatever is nil.
 type Nodes struct {
-	Network          wire.Network
-	UnlockVolumes    slotvolumes.Unlocker
-	MeasureAnonymous releases.Measurer
-	Call             hostpaths.Caller
-	DeploymentLogs   *deploylogs.Store
+	Network            wire.Network
+	UnlockVolumes      slotvolumes.Unlocker
+	MeasureAnonymous   releases.Measurer
+	Call               hostpaths.Caller
+	DeploymentLogs     *deploylogs.Store
+	DeploymentProgress *deployprogress.Board
 }
 
 // Register adds the services to a gRPC server.
@@ -56,7 +58,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	history, volumes := releases.NewHistory(control), slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes)
 	history.Plans.MeasureAnonymous, volumes.MeasureAnonymous = nodes.MeasureAnonymous, nodes.MeasureAnonymous
 	deployments := releases.NewDeployments(state, rand.Reader)
-	deployments.Logs = nodes.DeploymentLogs
+	deployments.Logs, deployments.Progress = nodes.DeploymentLogs, nodes.DeploymentProgress
 	api.RegisterControlServer(s, control)
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))

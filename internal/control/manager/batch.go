@@ -2,6 +2,7 @@ package manager
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -122,7 +124,10 @@ func (m *Manager) propose(ctx context.Context, b *batch) (stale []*unit, err err
 					return err
 				}
 			}
-			return history.RecordRollbacks(tx)
+			if err := history.RecordRollbacks(tx); err != nil {
+				return err
+			}
+			return reruns.Record(tx, rand.Reader)
 		})
 		if err != nil {
 			break

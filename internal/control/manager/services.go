@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/responses"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -353,6 +354,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		c.addRoutes(s, service, &v)
 		v.Most = limits.MaxTasks(s, service)
 		v.MostOf = func(spec *api.ServiceSpec) *uint64 { return limits.MaxTasks(s, &api.Service{Id: id, Spec: spec}) }
+		v.Restored = func() (*api.ServiceSpec, []*skepv1.KeptService) { return rollback.AfterFailedUpdate(s, service) }
 		if onEveryNode(service) {
 			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())
 		}

@@ -143,7 +143,7 @@ func updateService(ctx context.Context, tx *store.Tx, req *api.UpdateServiceRequ
 	updated := model.Clone(old)
 	switch {
 	case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
-		if err := versions.RollBack(tx, updated, nil); err != nil {
+		if err := versions.RollBack(tx, updated); err != nil {
 			return nil, err
 		}
 	case versions.Redundant(tx.Snapshot(), old, spec):

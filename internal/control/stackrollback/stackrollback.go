@@ -1,6 +1,7 @@
-// Package stackrollback runs on the leader, and rolls the services of a stack back after one with the label
-// skep.rollback=stack has failed its update, or after a failed commit. Packages core/history and core/rollback decide
-// which. The only state here is when each stack with that label last changed, which a new leader measures again.
+// Package stackrollback runs on the leader, and writes the automatic rollbacks of stacks that core/rollback plans: after a
+// service with the label skep.rollback=stack has failed its update, or after a failed commit. A deployment calls Apply
+// itself. The Controller covers all other updates. Its only state is when each stack with that label last changed, which a
+// new leader measures again.
 package stackrollback
 
 import (
@@ -8,6 +9,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -91,22 +94,29 @@ func (c Controller) rollBack(ctx context.Context, stack string) error {
 }
 
 func returnCompanions(ctx context.Context, tx *store.Tx, stack string) error {
-	failed, others := history.Companions(tx.Snapshot(), stack)
+	plan, err := rollback.For(tx.Snapshot(), rollback.Request{Trigger: rollback.ByStack, Stack: stack})
+	if err != nil {
+		return err
+	}
+	failed, _ := history.Companions(tx.Snapshot(), stack)
+	return Apply(ctx, tx, stack, plan, "the update of service "+model.NameOf(failed)+" failed")
+}
+
+// Apply writes the automatic rollback of a stack, and admits the transaction. why is the cause for the rollouts. It fails
+// with model.ErrSequence if a service has got another spec since the plan.
+func Apply(ctx context.Context, tx *store.Tx, stack string, plan *rollback.Plan, why string) error {
 	if err := history.EndRollback(tx, stack, ""); err != nil {
 		return err
 	}
-	var back []rollback.Return
-	for _, service := range others {
-		back = append(back, rollback.Return{Service: service})
-	}
-	return rollBackAll(ctx, tx, back, "the update of service "+model.NameOf(failed)+" failed")
-}
-
-// rollBackAll returns services to their previous specs, and ends the transaction.
-func rollBackAll(ctx context.Context, tx *store.Tx, back []rollback.Return, why string) error {
-	for _, r := range back {
-		service, cause := model.Clone(r.Service), &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}
-		if err := versions.RollBack(tx, service, cause, r.Secrets...); err != nil {
+	for _, step := range plan.Steps {
+		if !step.Writes {
+			continue
+		}
+		service := model.Clone(tx.Snapshot().Service(step.Service.GetId()))
+		if !proto.Equal(service.GetSpec(), step.Service.GetSpec()) {
+			return model.ErrSequence
+		}
+		if err := versions.ReturnToPrevious(tx, service, step, &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}); err != nil {
 			return err
 		}
 		versions.RunAgain(tx, service)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -81,8 +83,12 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	}
 	err = history.Record(tx, history.Author{
 		Who: author, Deployment: deployment.GetDigest(), Message: deployment.GetOptions().GetMessage(), Restores: admission.IsRestoring(ctx),
+		IsUnstable: func(service *api.Service) bool { return deployments.IsUnstable(tx.Snapshot(), service, tx.Now()) },
 	})
 	if err != nil {
+		return err
+	}
+	if err := reruns.Record(tx, rand.Reader); err != nil {
 		return err
 	}
 	return deployments.NoteRevision(tx, rand.Reader, deployment)

@@ -3,6 +3,7 @@ package versions
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -10,14 +11,12 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/adopted"
-	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/controlled"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -155,33 +154,41 @@ func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) boo
 	return !r.GetPaused() && rollout.State(r) != api.UpdateStatus_ROLLBACK_COMPLETED
 }
 
-// RollBack exchanges the service's spec with its previous one. trigger is nil if a user asks for that. The
-// secrets that are named return to their previous values too.
-func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause, secrets ...string) error {
-	if s.GetPreviousSpec() == nil {
-		return model.Errorf(model.Precondition, "service %s does not have a previous spec", s.GetId())
+// RollBack is `docker service rollback`. The caller stores the service.
+func RollBack(tx *store.Tx, s *api.Service) error {
+	plan, err := rollback.For(tx.Snapshot(), rollback.Request{Trigger: rollback.ByDocker, Service: tx.Snapshot().Service(s.GetId())})
+	if err != nil {
+		return err
 	}
-	record := rollout.Of(tx.Snapshot(), s)
-	current := rollout.Current(record)
-	succeedIfUnused(tx.Snapshot(), s, current)
 	// A second rollback would otherwise bring back the release that the first one removed.
+	current := rollout.CurrentOf(tx.Snapshot(), s)
 	if failed := history.IncompletePrevious(tx.Snapshot(), s); failed != 0 && rollout.IsRollback(current) && !current.GetPaused() {
 		return model.Errorf(model.Precondition, "service %s has already been rolled back from revision %d, whose update did not complete: "+
 			"`skep rollback %[1]s %[2]d` tries that revision again, and `skep history %[1]s` lists the others", model.NameOf(s), failed)
 	}
-	if !rollback.FailedRotation(tx.Snapshot(), s) {
-		RefreshPrevious(tx.Snapshot(), s, secrets...)
+	step := plan.Steps[0]
+	if step.Stays {
+		return model.Errorf(model.Precondition, "service %s is %s", step.Name, strings.Join(step.Notes, "; "))
 	}
-	if err := admission.CheckService(tx.Snapshot(), s.GetPreviousSpec(), s.GetId()); err != nil {
+	return ReturnToPrevious(tx, s, step, nil)
+}
+
+// ReturnToPrevious gives a service the spec of a step, which is made from its previous one. The current spec becomes the
+// previous. trigger is nil if a user asks for that. The caller stores the service.
+func ReturnToPrevious(tx *store.Tx, s *api.Service, step *rollback.Step, trigger *skepv1.RolloutCause) error {
+	record := rollout.Of(tx.Snapshot(), s)
+	current := rollout.Current(record)
+	succeedIfUnused(tx.Snapshot(), s, current)
+	if err := admission.CheckService(tx.Snapshot(), step.Spec, s.GetId()); err != nil {
 		return err
 	}
 	verdict := verdictOf(record, s)
-	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), s.GetPreviousSpec())
-	restored := adoptedspec.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()))
-	s.Spec, s.PreviousSpec = releasedefaults.Keep(s.GetSpec(), restored), s.GetSpec()
+	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), step.Spec)
+	s.Spec, s.PreviousSpec = step.Spec, s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
 	start := startOf(tx, s, rollout.Rollback, nil)
-	if start.Stable, start.Trigger = stable || hasRun(tx.Snapshot(), s), trigger; trigger != nil {
+	start.Stable, start.Trigger, start.Kept = stable || hasRun(tx.Snapshot(), s), trigger, step.Kept
+	if trigger != nil {
 		start.Kind = rollout.AutomaticRollback
 	}
 	record.Previous = verdict

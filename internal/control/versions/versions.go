@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -93,6 +94,11 @@ func (v Kind) number(s *store.Snapshot, o model.Object) uint64 {
 	return v.highest(s, model.NameOf(o)) + 1
 }
 
+// IsRestored reports whether the current version of a name has replaced a newer one.
+func (v Kind) IsRestored(s *store.Snapshot, current model.Object) bool {
+	return v.number(s, current) < v.highest(s, model.NameOf(current))
+}
+
 // KeepNumber gives new labels the version number of the object that they replace.
 func (v Kind) KeepNumber(old, updated model.Object) {
 	if n := labelOf(old, v.numberLabel); n != "" && labelOf(updated, v.numberLabel) == "" && SpecOf(updated).GetAnnotations() != nil {
@@ -144,12 +150,16 @@ type Succession struct {
 }
 
 // Succeed stores next, a new object with the name of current, in its place. It removes the older versions that are not
-// needed.
+// needed, but not the last value of a secret that has worked.
 func (v Kind) Succeed(tx *store.Tx, current, next model.Object, needed func(id string) bool) (out Succession, err error) {
 	name, number := model.NameOf(current), v.number(tx.Snapshot(), current)
 	out.Number = max(number, v.highest(tx.Snapshot(), name)) + 1
+	var lastWorking *api.Secret
+	if secret, isSecret := current.(*api.Secret); isSecret && !history.ValueHasWorked(tx.Snapshot(), secret) {
+		lastWorking = history.LastWorkingValue(tx.Snapshot(), name)
+	}
 	for _, o := range v.Former(tx.Snapshot(), name) {
-		if needed(o.GetId()) {
+		if o.GetId() == lastWorking.GetId() || needed(o.GetId()) {
 			continue
 		}
 		out.Removed = append(out.Removed, model.NameOf(o))

@@ -99,8 +99,8 @@ func (m *Mover) checkDirectories(ctx context.Context, t *skepv1.VolumeTransfer, 
 		switch containers := d.GetState().GetContainers(); {
 		case first && isSkipped(t, d):
 		case isInTheWay(t, d):
-			return model.Errorf(model.Exists, "%s on node %s is not empty: add --replace to delete its files and restore it, "+
-				"or get a copy with `skep volume restore %[1]s --as VOLUME`", d.GetPath(), t.GetTo())
+			return model.Errorf(model.Exists, "%w: add --replace to delete its files and restore it, "+
+				"or get a copy with `skep volume restore %s --as VOLUME`", transfers.NotEmptyError{Path: d.GetPath(), Node: t.GetTo()}, d.GetPath())
 		case len(containers) > 0:
 			return model.Errorf(model.Precondition, "the standalone container %s on node %s also mounts %s: stop it first",
 				strings.Join(containers, ", "), t.GetTo(), d.GetPath())

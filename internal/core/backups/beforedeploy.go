@@ -9,10 +9,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -43,12 +43,12 @@ func BeforeDeploy(s *store.Snapshot, stack string, list []Deployed) (_ *skepv1.D
 			labeled[a.GetName()] = AsksBeforeDeploy(a.GetLabels())
 		}
 	}
-	c, reruns := new(skepv1.DataChange), deployments.Reruns(s, stack)
+	c, due := new(skepv1.DataChange), reruns.Of(s, stack)
 	for _, d := range list {
 		name := d.Spec.GetAnnotations().GetName()
 		now, _ := s.Named(model.Services, name).(*api.Service)
 		labeled[name] = now != nil && AsksBeforeDeploy(d.Spec.GetAnnotations().GetLabels())
-		runsAgain := now != nil && rollout.CurrentOf(s, now).GetAbandoned() || slices.Contains(reruns, name)
+		runsAgain := now != nil && rollout.CurrentOf(s, now).GetAbandoned() || due[name] != ""
 		hasNewImage := !d.Unchanged && d.Spec.GetTask().GetContainer().GetImage() != now.GetSpec().GetTask().GetContainer().GetImage()
 		switch {
 		case workload.RunsToCompletion(d.Spec) && !workload.HasRuns(d.Spec) && (!d.Unchanged || runsAgain):

@@ -2,8 +2,6 @@ package deployments
 
 import (
 	"cmp"
-	"regexp"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -18,11 +16,6 @@ import (
 
 // maxCause bounds that sentence, in bytes.
 const maxCause = 250
-
-// quoted matches what an error may quote of a user's files.
-var quoted = regexp.MustCompile("\"[^\"]*(\"|$)|\\B'[^']*('|$)|`[^`]*(`|$)")
-
-var composeKey = regexp.MustCompile(`\bservices\.[\w.-]+`)
 
 // NoteCause adds to the summary of a failed deployment why the first of its services has failed. run may be nil.
 func NoteCause(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) {
@@ -60,31 +53,5 @@ func failureOf(s *store.Snapshot, service *api.Service, id uint64) string {
 
 // Cause returns why a deployment has not succeeded, or "" if that cannot be said without its log.
 func Cause(d *skepv1.DeploymentSummary) string {
-	first, rest, _ := strings.Cut(d.GetError(), "\n")
-	switch state := d.GetState(); {
-	case d.GetCause() != "":
-		return d.GetCause()
-	case state == BuildFailed: // the rest is from the build
-		key, _, isNamed := strings.Cut(strings.TrimPrefix(first, "services."), ".build: ")
-		if !isNamed {
-			return ""
-		}
-		return shorten("the image of service "+key+" could not be built", maxCause)
-	case strings.HasPrefix(first, "read compose file"): // the parser shows values without quotes
-		return strings.TrimSuffix("the compose files are not valid at "+composeKey.FindString(first), " at ")
-	case state == TimedOut:
-		return "its services were not ready in time"
-	case state != Refused && state != Held && state != Stopped && state != Interrupted:
-		return ""
-	}
-	if strings.HasSuffix(first, "nothing was changed") && rest != "" { // a list follows
-		first, _, _ = strings.Cut(rest, "\n")
-	}
-	first, _, _ = strings.Cut(first, ". ")
-	return shorten(quoted.ReplaceAllStringFunc(first, func(text string) string {
-		if strings.HasPrefix(text, "`skep ") {
-			return text
-		}
-		return "…"
-	}), maxCause)
+	return cmp.Or(d.GetCause(), render(sentenceOf(d.GetFailure().GetCode()).cause, d.GetFailure()))
 }

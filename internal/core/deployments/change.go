@@ -13,10 +13,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// maxText bounds the progress, the error and each message in a record, in bytes.
-const maxText = 2 << 10
+const (
+	// maxText bounds the progress, the error and each message in a record, in bytes.
+	maxText = 2 << 10
+	// maxWarnings bounds the warnings in a record.
+	maxWarnings = 100
+)
 
 // StackOf returns the stack of a deployment's resource, or "" for a resource of another kind.
 func StackOf(r *api.Resource) string {
@@ -36,8 +41,13 @@ func Running(s *store.Snapshot, id string) (*skepv1.Deployment, error) {
 	return nil, model.Errorf(model.Precondition, "the deployment has ended")
 }
 
-// Put stores a record.
+// Put stores the record of a stack. It deletes the definitions of a deployment that has ended, which have credentials.
 func Put(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
+	if d.GetEnded() != nil {
+		if err := RemoveParts(tx, d); err != nil {
+			return err
+		}
+	}
 	return Records().Put(tx, random, d.GetStack(), d)
 }
 
@@ -46,6 +56,24 @@ func bounded(text string) string { return strings.ToValidUTF8(text[:min(len(text
 // Report adds a message to a record.
 func Report(d *skepv1.Deployment, kind skepv1.DeploymentMessage_Kind, text string) {
 	d.Messages = append(d.Messages, &skepv1.DeploymentMessage{Kind: kind, Text: bounded(text)})
+}
+
+// Warn adds a warning or a note to a record, unless it has that text, or too many.
+func Warn(d *skepv1.Deployment, code warning.Code, text string) {
+	added := &skepv1.DeploymentMessage{Kind: skepv1.DeploymentMessage_KIND_WARNING, Text: bounded(text), Code: string(code)}
+	if known := Warnings(d); len(known) < maxWarnings && !slices.Contains(known, added.GetText()) {
+		d.Messages = append(d.Messages, added)
+	}
+}
+
+// Warnings returns the warnings and notes in a record.
+func Warnings(d *skepv1.Deployment) (texts []string) {
+	for _, m := range d.GetMessages() {
+		if m.GetKind() == skepv1.DeploymentMessage_KIND_WARNING {
+			texts = append(texts, m.GetText())
+		}
+	}
+	return texts
 }
 
 // ReportWait records the progress of a wait for a dependency. first is set for a new wait.
@@ -57,17 +85,12 @@ func ReportWait(d *skepv1.Deployment, text string, first bool) {
 	d.Waiting = bounded(text)
 }
 
-// MarkDeployed records that a service is deployed. Of done it uses the name, the ID, Skipped and the rollout, if that
-// is known.
-func MarkDeployed(d *skepv1.Deployment, done *skepv1.DeploymentService) {
-	own := serviceOf(d, done.GetName())
-	if own.GetServiceId() == "" {
-		own.Position = uint32(len(d.GetServices()) - Remaining(d) + 1)
-	}
-	d.Waiting, own.ServiceId, own.Skipped, own.Overwritten = "", done.GetServiceId(), done.GetSkipped(), false
-	if done.GetRolloutId() != 0 {
-		own.RolloutId, own.BeganRollout = done.GetRolloutId(), done.GetBeganRollout()
-	}
+// MarkDeployed records that a service of a deployment is deployed, with its rollout and whether the deployment began that.
+func MarkDeployed(d *skepv1.Deployment, service *api.Service, rolloutID uint64, began bool) {
+	own := ServiceOf(d, model.NameOf(service))
+	own.Position = uint32(len(d.GetServices()) - Remaining(d) + 1)
+	own.ServiceId, own.RolloutId, own.BeganRollout, own.Overwritten = service.GetId(), rolloutID, began, false
+	d.Waiting = ""
 }
 
 // Remaining counts the services that are not deployed.
@@ -80,8 +103,8 @@ func Remaining(d *skepv1.Deployment) (n int) {
 	return n
 }
 
-// serviceOf returns a service of a deployment, or an unused one if it has none of that name.
-func serviceOf(d *skepv1.Deployment, name string) *skepv1.DeploymentService {
+// ServiceOf returns a service of a deployment, or an unused one if it has none of that name.
+func ServiceOf(d *skepv1.Deployment, name string) *skepv1.DeploymentService {
 	if i := slices.IndexFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return s.GetName() == name }); i >= 0 {
 		return d.GetServices()[i]
 	}
@@ -91,7 +114,7 @@ func serviceOf(d *skepv1.Deployment, name string) *skepv1.DeploymentService {
 // Omits reports whether a service of a deployment's stack is not in its files. One-off commands never are.
 func Omits(d *skepv1.Deployment, service *api.Service) bool {
 	a := service.GetSpec().GetAnnotations()
-	isInFiles := serviceOf(d, a.GetName()).GetName() != "" || slices.Contains(d.GetOptions().GetKeep(), a.GetName())
+	isInFiles := ServiceOf(d, a.GetName()).GetName() != "" || slices.Contains(d.GetOptions().GetKeep(), a.GetName())
 	return !isInFiles && stackname.FromLabel(a) == d.GetStack() && workload.OneOffOf(a) == ""
 }
 
@@ -154,7 +177,7 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 	old, _ := e.Old.(*api.Service)
 	updated, _ := e.New.(*api.Service)
 	name := model.NameOf(cmp.Or(updated, old))
-	own := serviceOf(d, name)
+	own := ServiceOf(d, name)
 	var current *skepv1.Rollout
 	if updated != nil {
 		current = rollout.CurrentOf(tx.Snapshot(), updated)
@@ -162,18 +185,24 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 	version := updated.GetSpecVersion().GetIndex()
 	began := old == nil || old.GetSpecVersion().GetIndex() != version && current.GetFirstSpecVersion() == version
 	switch {
-	case w.Deployment == d.GetId() && updated != nil:
-		MarkDeployed(d, &skepv1.DeploymentService{Name: name, ServiceId: updated.GetId(), RolloutId: current.GetId(), BeganRollout: began})
+	case w.Deployment == d.GetId() && updated == nil:
+		d.Removed = append(d.Removed, name)
+		Report(d, skepv1.DeploymentMessage_KIND_CHANGE, "removed service "+name)
+	case w.Deployment == d.GetId() && own.GetName() == "":
+		Report(d, skepv1.DeploymentMessage_KIND_CHANGE, "moved the routes of service "+name)
+	case w.Deployment == d.GetId() && own.GetSkipped(): // it only gets new credentials or defaults
 	case w.Deployment == d.GetId():
+		MarkDeployed(d, updated, current.GetId(), began)
+		reportWrite(d, own, old == nil)
 	case w.Automatic && w.Rollback:
-		Fail(tx, d, "the stack was rolled back automatically")
+		Fail(tx, d, NewFailure(CodeStackRolledBack, ""))
 	case w.Automatic:
 	case w.Rollback || began && rollout.IsRollback(current):
 		return "rolled back service " + name
 	case e.Kind == model.Remove:
 		if own.GetName() != "" {
 			Stop(d, Stopped)
-			Fail(tx, d, model.CallerName(w.Who)+" removed service "+name)
+			Fail(tx, d, NewFailure(CodeServiceRemoved, name, model.CallerName(w.Who)))
 		}
 		if !hasServices(tx.Snapshot(), d.GetStack()) {
 			return "removed the stack"
@@ -186,4 +215,15 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 		}
 	}
 	return ""
+}
+
+func reportWrite(d *skepv1.Deployment, service *skepv1.DeploymentService, isNew bool) {
+	verb := "updated"
+	if isNew {
+		verb = "created"
+	}
+	Report(d, skepv1.DeploymentMessage_KIND_CHANGE, verb+" service "+service.GetName())
+	if service.GetReason() != "" { // on its own line, because scripts match the other
+		Report(d, skepv1.DeploymentMessage_KIND_CHANGE, "service "+service.GetName()+" "+service.GetReason())
+	}
 }

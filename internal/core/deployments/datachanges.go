@@ -44,22 +44,6 @@ func changeOf(h *skepv1.DeploymentHistory, deploymentID string) *skepv1.DataChan
 	return nil
 }
 
-// Reruns returns the migrations of a stack that its next deployment must run, even if they are unchanged.
-func Reruns(s *store.Snapshot, stack string) []string { return Histories().Get(s, stack).GetReruns() }
-
-// editChanges changes the record of a stack, if it has data changes.
-func editChanges(tx *store.Tx, random io.Reader, stack string, edit func(*skepv1.DeploymentHistory)) error {
-	h := Histories().Get(tx.Snapshot(), stack)
-	if len(h.GetDataChanges()) == 0 {
-		return nil
-	}
-	before := proto.CloneOf(h)
-	if edit(h); proto.Equal(before, h) {
-		return nil
-	}
-	return Histories().Put(tx, random, stack, h)
-}
-
 // AddDataChange records the backups of a running deployment, also in its summaries. c has these, and the names.
 func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *skepv1.DataChange) error {
 	s, stack, skips := tx.Snapshot(), run.GetStack(), run.GetOptions().GetSkipBackup()
@@ -205,21 +189,9 @@ func markUndone(h *skepv1.DeploymentHistory, undone []uint64, restored uint64) {
 	}
 }
 
-func addReruns(h *skepv1.DeploymentHistory, c *skepv1.DataChange) {
-	h.Reruns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.GetReruns(), c.GetMigrations()))))
-}
-
-// noteUndone records a rollback. The swarm does not see whether a dump was loaded before it, so it assumes that the
-// migrations must run again.
+// noteUndone records a rollback.
 func (r Rollback) noteUndone(tx *store.Tx, random io.Reader) error {
-	return editChanges(tx, random, r.Run.GetStack(), func(h *skepv1.DeploymentHistory) {
-		markUndone(h, r.Undone, r.Restored)
-		for _, c := range openSeries(h) {
-			if slices.ContainsFunc(c.GetBackups(), (*skepv1.DeploymentBackup).GetDump) {
-				addReruns(h, c)
-			}
-		}
-	})
+	return EditHistory(tx, random, r.Run.GetStack(), func(h *skepv1.DeploymentHistory) { markUndone(h, r.Undone, r.Restored) })
 }
 
 // noteBegun records the services that a write of a deployment, which may be nil, has changed.
@@ -236,8 +208,7 @@ func noteBegun(tx *store.Tx, random io.Reader, run *skepv1.Deployment) error {
 		return nil
 	}
 	isWritten := func(name string) bool { return slices.Contains(written, name) }
-	return editChanges(tx, random, run.GetStack(), func(h *skepv1.DeploymentHistory) {
-		h.Reruns = slices.DeleteFunc(h.Reruns, isWritten)
+	return EditHistory(tx, random, run.GetStack(), func(h *skepv1.DeploymentHistory) {
 		if c := changeOf(h, run.GetId()); slices.ContainsFunc(slices.Concat(c.GetMigrations(), c.GetUpgraded()), isWritten) {
 			c.Begun = true
 		}
@@ -249,7 +220,7 @@ func AcceptData(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary, run
 	if d.GetState() != Deployed || d.GetRollback() != nil {
 		return nil
 	}
-	return editChanges(tx, random, d.GetStack(), func(h *skepv1.DeploymentHistory) {
+	return EditHistory(tx, random, d.GetStack(), func(h *skepv1.DeploymentHistory) {
 		series := slices.DeleteFunc(slices.Clone(h.GetDataChanges()), func(c *skepv1.DataChange) bool {
 			isOfLater := c.GetDeploymentId() != run.GetId() && c.GetAt().AsTime().After(run.GetStarted().AsTime())
 			return !c.GetBegun() || isOfLater
@@ -271,7 +242,7 @@ func NoteRestore(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error
 	for _, slot := range t.GetSlots() {
 		service, _ := tx.Snapshot().Named(model.Services, slot.GetService()).(*api.Service)
 		stack := stackname.FromLabel(service.GetSpec().GetAnnotations())
-		if err := editChanges(tx, random, stack, func(h *skepv1.DeploymentHistory) { markRestored(h, t, slot) }); err != nil {
+		if err := EditHistory(tx, random, stack, func(h *skepv1.DeploymentHistory) { markRestored(h, t, slot) }); err != nil {
 			return err
 		}
 	}
@@ -300,7 +271,6 @@ func markRestored(h *skepv1.DeploymentHistory, t *skepv1.VolumeTransfer, slot *s
 				b.RestoredBy = ""
 			case b.GetRestoredBy() == "" && isGone && c.GetBegun():
 				b.RestoredBy = t.GetId()
-				addReruns(h, c)
 			}
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -104,7 +103,7 @@ func BrokenText(d *skepv1.DeploymentSummary) string {
 	if len(d.GetBroken()) > 1 {
 		text = "services " + strings.Join(d.GetBroken(), ", ") + " are still broken"
 	}
-	if lifecycle.NodeRanOutOfMemory(d.GetError()) {
+	if d.GetFailure().GetNodeOutOfMemory() {
 		return text + ": free memory on the node, then see `skep status`"
 	}
 	if d.GetAdvice() == "" {
@@ -174,4 +173,9 @@ func Select(list []*skepv1.DeploymentSummary, text string) *skepv1.DeploymentSum
 		return nil
 	}
 	return list[at]
+}
+
+// KeptText says what a rollback leaves as it is.
+func KeptText(k *skepv1.KeptService) string {
+	return "the rollback keeps " + k.GetName() + ", because " + k.GetReason()
 }

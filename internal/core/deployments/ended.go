@@ -3,8 +3,10 @@ package deployments
 import (
 	"cmp"
 	"io"
+	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -38,14 +40,16 @@ func Version(s *store.Snapshot, stack string) uint64 {
 	return max(Records().Resource(s, stack).GetMeta().GetVersion().GetIndex(), ended().Resource(s, stack).GetMeta().GetVersion().GetIndex())
 }
 
-// Fail ends a running deployment with a reason. The caller stores it, and it remains the stack's record.
-func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
+// Fail ends the updates of a running deployment. The caller stores it, and it remains the stack's record. Without a
+// failure, they have succeeded.
+func Fail(tx *store.Tx, d *skepv1.Deployment, failures ...*Failure) {
 	if d.GetEnded() != nil {
 		return
 	}
-	d.Error, d.Ended, d.Waiting = bounded(reason), timestamppb.New(tx.Now()), ""
+	AddFailures(d, failures...)
+	d.Error, d.Ended, d.Waiting, d.Phase = bounded(Text(failures...)), timestamppb.New(tx.Now()), "", Awaiting
 	for _, service := range d.GetServices() {
-		service.Definition, service.Images, service.Volumes, service.Constraints = nil, nil, nil, nil
+		service.Images, service.Volumes, service.Constraints, service.Reason = nil, nil, nil, ""
 	}
 }
 
@@ -66,33 +70,56 @@ func Succeed(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
 	if err := history.CompleteDeployment(tx, d.GetStack(), d.GetDigest(), names); err != nil {
 		return err
 	}
-	return Cancel(tx, random, d, "")
+	return Cancel(tx, random, d, nil)
 }
 
-// Cancel removes the record of a deployment, which may be nil, and keeps its result. If it is running, reason is its
-// error.
-func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, reason string) error {
+// Cancel removes the record of a deployment, which may be nil, and keeps its result. If it is running, it ends with a
+// failure, unless that is nil.
+func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, why *Failure) error {
 	if d == nil {
 		return nil
 	}
-	if reason != "" {
+	if why != nil {
 		Stop(d, Stopped)
+		Fail(tx, d, why)
+	} else {
+		Fail(tx, d)
 	}
-	Fail(tx, d, reason)
+	if err := RemoveParts(tx, d); err != nil {
+		return err
+	}
 	if err := keepResult(tx, random, d); err != nil {
 		return err
 	}
 	return tx.Remove(model.Resources, Records().Resource(tx.Snapshot(), d.GetStack()).GetId())
 }
 
+// keepResult adds a deployment to those that have ended, or replaces it there.
 func keepResult(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
-	list := append(ended().Get(tx.Snapshot(), d.GetStack()).GetDeployments(), d)
-	return ended().Put(tx, random, d.GetStack(), &skepv1.EndedDeployments{Deployments: list[max(0, len(list)-keptEnded):]})
+	list := ended().Get(tx.Snapshot(), d.GetStack()).GetDeployments()
+	if at := slices.IndexFunc(list, func(other *skepv1.Deployment) bool { return other.GetId() == d.GetId() }); at >= 0 {
+		list[at] = d
+	} else {
+		list = append(list, d)
+	}
+	results := &skepv1.EndedDeployments{Deployments: list[max(0, len(list)-keptEnded):]}
+	for len(results.GetDeployments()) > 1 && proto.Size(results) > maxRecordBytes {
+		results.Deployments = results.GetDeployments()[1:]
+	}
+	return ended().Put(tx, random, d.GetStack(), results)
 }
 
-// Canceled returns the reason for Cancel. how says what a user did.
-func Canceled(who, how string) string {
-	return "the deployment was canceled, because " + model.CallerName(who) + " " + how
+// Save stores a deployment that Find has returned.
+func Save(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
+	if Records().Get(tx.Snapshot(), d.GetStack()).GetId() == d.GetId() {
+		return Put(tx, random, d)
+	}
+	return keepResult(tx, random, d)
+}
+
+// Canceled returns the failure for Cancel. how says what a user did.
+func Canceled(who, how string) *Failure {
+	return NewFailure(CodeCanceled, "", model.CallerName(who), how)
 }
 
 // Expired returns the IDs of the resources that are no longer needed: results that are older than an age, and deployments
@@ -108,7 +135,7 @@ func Expired(s *store.Snapshot, now time.Time, age time.Duration) (ids []string)
 			ids = append(ids, r.GetId())
 		}
 	}
-	return append(ids, expiredHistories(s, now, age)...)
+	return slices.Concat(ids, expiredHistories(s, now, age), expiredParts(s, now, age))
 }
 
 // Expire removes the resources that are Expired.

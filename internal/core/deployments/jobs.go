@@ -48,25 +48,32 @@ func isAtWork(s *store.Snapshot, service *api.Service) bool {
 	return hasReplicas && !rollout.Finished(current) && !current.GetPaused() && current.GetWaiting() == nil
 }
 
-// AbandonJobs ends the attempts of the jobs and migrations of a failed deployment that have failed themselves, and
-// returns their names. Each attempt may apply a part of its changes again. Those with max_attempts make all of these.
-func AbandonJobs(tx *store.Tx, run *skepv1.Deployment) (names []string, err error) {
+// FailedJobs returns the jobs and migrations of a failed deployment that have failed themselves, and must make no further
+// attempt. Each may apply a part of its changes again. Those with max_attempts make all of these.
+func FailedJobs(s *store.Snapshot, run *skepv1.Deployment) (list []*api.Service) {
 	for _, deployed := range run.GetServices() {
-		service := tx.Snapshot().Service(deployed.GetServiceId())
+		service := s.Service(deployed.GetServiceId())
 		spec := service.GetSpec()
 		if service == nil || !workload.RunsToCompletion(spec) || workload.HasRuns(spec) || spec.GetTask().GetRestart().GetMaxAttempts() > 0 {
 			continue
 		}
-		record := rollout.Of(tx.Snapshot(), service)
-		if r := rollout.Current(record); r.GetId() == deployed.GetRolloutId() && hasFailedSlot(tx.Snapshot(), service, r) {
-			rollout.Abandon(r)
-			if err := rollout.Save(tx, model.Clone(service), record); err != nil { // its update status stays
-				return nil, err
-			}
-			names = append(names, model.NameOf(service))
+		if r := rollout.CurrentOf(s, service); r.GetId() == deployed.GetRolloutId() && hasFailedSlot(s, service, r) {
+			list = append(list, service)
 		}
 	}
-	return names, nil
+	return list
+}
+
+// AbandonJobs ends the attempts of the FailedJobs.
+func AbandonJobs(tx *store.Tx, run *skepv1.Deployment) error {
+	for _, service := range FailedJobs(tx.Snapshot(), run) {
+		record := rollout.Of(tx.Snapshot(), service)
+		rollout.Abandon(rollout.Current(record))
+		if err := rollout.Save(tx, model.Clone(service), record); err != nil { // its update status stays
+			return err
+		}
+	}
+	return nil
 }
 
 // hasFailedSlot reports whether a task of a service's current run has failed, and none has completed in its place.

@@ -4,9 +4,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -62,5 +65,15 @@ func IsRegressed(s *store.Snapshot, d *skepv1.DeploymentSummary, now time.Time) 
 	r := d.GetRegression()
 	return r != nil && now.Before(WatchedUntil(d)) && slices.ContainsFunc(Suspects(s, d), func(c history.Change) bool {
 		return r.GetOfRoute() || slices.Contains(r.GetServices(), c.Name)
+	})
+}
+
+// IsUnstable reports whether a service is suspected of a regression that lasts.
+func IsUnstable(s *store.Snapshot, service *api.Service, now time.Time) bool {
+	name := model.NameOf(service)
+	return slices.ContainsFunc(Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations())), func(d *skepv1.DeploymentSummary) bool {
+		r := d.GetRegression()
+		isNamed := r.GetOfRoute() || slices.Contains(r.GetServices(), name)
+		return isNamed && now.Before(WatchedUntil(d)) && slices.ContainsFunc(Suspects(s, d), func(c history.Change) bool { return c.Name == name })
 	})
 }

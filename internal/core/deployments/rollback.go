@@ -48,7 +48,7 @@ func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) 
 		return "", err
 	}
 	run.Id, run.Started = id, timestamppb.New(tx.Now())
-	Fail(tx, run, "") // which only ends it
+	Fail(tx, run) // which only ends it
 	if err := keepResult(tx, random, run); err != nil {
 		return "", err
 	}

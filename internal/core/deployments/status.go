@@ -3,10 +3,12 @@
 // last deployments are kept for a while. A summary covers the whole of a deployment, from before its build until the
 // verdict on its rollouts, and outlives that record.
 //
-// The package has no state. Running a deployment is left to edge/deployer.
+// The package has no state. core/deployplan decides the steps of a deployment, and control/deployer takes them.
 package deployments
 
 import (
+	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -20,11 +22,30 @@ import (
 const (
 	// Max bounds the running and failed deployments of a swarm.
 	Max = 100
-	// MaxBytes bounds the services of one deployment.
-	MaxBytes = 512 << 10
+	// MaxServices and MaxBytes bound the services of one deployment, and their definitions.
+	MaxServices = 1000
+	MaxBytes    = 3 << 20
 	// MaxMessage is the number of characters that the message of a deployment may have.
 	MaxMessage = 200
 )
+
+// The phases of a deployment. The .proto file describes them.
+const (
+	BackingUp   = skepv1.Deployment_PHASE_BACKING_UP
+	Updating    = skepv1.Deployment_PHASE_UPDATING
+	Awaiting    = skepv1.Deployment_PHASE_AWAITING
+	RollingBack = skepv1.Deployment_PHASE_ROLLING_BACK
+	Ended       = skepv1.Deployment_PHASE_ENDED
+)
+
+// CheckSize refuses a stack with too many services, or whose specs take too many bytes.
+func CheckSize(stack string, services, bytes int) error {
+	if services > MaxServices || bytes > MaxBytes {
+		return model.Invalidf("stack %s has %d services with %d KiB of settings, and a deployment can have %d with %d KiB: "+
+			"deploy some at a time with --service, or move large values into configs", stack, services, bytes>>10, MaxServices, MaxBytes>>10)
+	}
+	return nil
+}
 
 // CheckMessage validates the message of a deployment.
 func CheckMessage(text string) error {
@@ -51,6 +72,8 @@ type Status struct {
 	// Error says why it failed, and Ended when. Both are zero while it runs.
 	Error string
 	Ended time.Time
+	// NodeOutOfMemory is set if it has failed because a node ran out of memory.
+	NodeOutOfMemory bool
 }
 
 // Of returns the deployment of a stack, or nil if it has none or is outside the snapshot's scope.
@@ -71,13 +94,20 @@ func All(s *store.Snapshot) []*Status {
 	return list
 }
 
-// HasRoom reports whether a swarm can store a deployment of a stack.
-func HasRoom(s *store.Snapshot, stack string) bool {
-	n := 0
-	for range s.Whole().Below(model.DeploymentKind) {
-		n++
+// MakeRoom lets a swarm store a deployment of a stack. If it has Max, it dismisses the one that has failed first.
+func MakeRoom(tx *store.Tx, random io.Reader, stack string) error {
+	s := tx.Snapshot()
+	all := slices.Collect(s.Below(model.DeploymentKind))
+	if len(all) < Max || Records().Resource(s, stack) != nil {
+		return nil
 	}
-	return n < Max || Records().Resource(s.Whole(), stack) != nil
+	slices.SortFunc(all, olderFirst)
+	for _, r := range all {
+		if d := Records().Decode(r); d.GetEnded() != nil {
+			return Cancel(tx, random, d, nil)
+		}
+	}
+	return model.Errorf(model.Precondition, "stack %s: the swarm already runs %d deployments: try again when one has ended", stack, Max)
 }
 
 // Images returns the images of the running deployments.
@@ -94,6 +124,7 @@ func statusOf(d *skepv1.Deployment) *Status {
 	status := &Status{
 		Stack: d.GetStack(), Who: d.GetPerson().GetWho(), Started: d.GetStarted().AsTime(), Waiting: d.GetWaiting(), Error: d.GetError(),
 	}
+	status.NodeOutOfMemory = slices.ContainsFunc(d.GetFailures(), (*Failure).GetNodeOutOfMemory)
 	if d.GetEnded() != nil {
 		status.Ended = d.GetEnded().AsTime()
 	}

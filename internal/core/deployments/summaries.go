@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -178,18 +179,38 @@ func shorten(text string, most int) string {
 	return strings.ToValidUTF8(text[:max(0, most-3)], "") + "..."
 }
 
-// hasRoomForSummaries reports whether a swarm can store the summaries of a stack. Budgets limit the stacks with services.
-func hasRoomForSummaries(s *store.Snapshot, stack string) bool {
+// makeRoomForSummaries lets a swarm store the summaries of a stack. It gives up those of the stack without services that
+// has waited longest for its expiry. Budgets limit the stacks with services.
+func makeRoomForSummaries(tx *store.Tx, stack string) error {
+	s := tx.Snapshot()
 	if hasServices(s, stack) || Histories().Resource(s, stack) != nil {
-		return true
+		return nil
 	}
-	n := 0
+	var unused []*api.Resource
 	for r := range s.Below(model.DeploymentHistoryKind) {
 		if !hasServices(s, StackOf(r)) {
-			n++
+			unused = append(unused, r)
 		}
 	}
-	return n < maxWithoutServices
+	if len(unused) < maxWithoutServices {
+		return nil
+	}
+	unused = slices.DeleteFunc(unused, func(r *api.Resource) bool { return isInUse(s, StackOf(r)) })
+	if len(unused) == 0 {
+		return model.Errorf(model.Precondition, "stack %s: %d other stacks have not got their first service yet: try again when they have",
+			stack, maxWithoutServices)
+	}
+	return tx.Remove(model.Resources, slices.MinFunc(unused, olderFirst).GetId())
+}
+
+func olderFirst(a, b *api.Resource) int {
+	return a.GetMeta().GetUpdatedAt().AsTime().Compare(b.GetMeta().GetUpdatedAt().AsTime())
+}
+
+// isInUse reports whether a stack has services, a git connection, or a deployment that has not ended.
+func isInUse(s *store.Snapshot, stack string) bool {
+	hasConnection := s.IDByName(model.Resources, model.GitKind+"/"+stack) != ""
+	return hasServices(s, stack) || hasConnection || slices.ContainsFunc(Summaries(s, stack), IsOpen)
 }
 
 // expiredHistories returns the IDs of the resources with the summaries of stacks that have neither services nor a git
@@ -197,8 +218,7 @@ func hasRoomForSummaries(s *store.Snapshot, stack string) bool {
 func expiredHistories(s *store.Snapshot, now time.Time, age time.Duration) (ids []string) {
 	for r := range s.Below(model.DeploymentHistoryKind) {
 		stack := StackOf(r)
-		isUsed := stack == "" || hasServices(s, stack) || s.IDByName(model.Resources, model.GitKind+"/"+stack) != ""
-		if !isUsed && now.Sub(r.GetMeta().GetUpdatedAt().AsTime()) > age && !slices.ContainsFunc(Summaries(s, stack), IsOpen) {
+		if stack != "" && now.Sub(r.GetMeta().GetUpdatedAt().AsTime()) > age && !isInUse(s, stack) {
 			ids = append(ids, r.GetId())
 		}
 	}
@@ -231,4 +251,15 @@ func Revisions(d *skepv1.DeploymentSummary) []uint64 {
 		return nil
 	}
 	return append(slices.Clone(d.GetEarlierRevisions()), d.GetRevision())
+}
+
+// EditHistory changes the record that holds the summaries of a stack. It writes nothing if edit changes nothing.
+func EditHistory(tx *store.Tx, random io.Reader, stack string, edit func(*skepv1.DeploymentHistory)) error {
+	h := cmp.Or(Histories().Get(tx.Snapshot(), stack), new(skepv1.DeploymentHistory))
+	before := proto.CloneOf(h)
+	edit(h)
+	if proto.Equal(before, h) {
+		return nil
+	}
+	return Histories().Put(tx, random, stack, h)
 }

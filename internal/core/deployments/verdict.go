@@ -83,7 +83,7 @@ func AfterReport(
 	d.Attempt, d.Message, d.Commit = req.GetAttempt(), cmp.Or(req.GetMessage(), d.GetMessage()), cmp.Or(commit, d.GetCommit())
 	AddWarnings(d, req.GetWarnings())
 	if d.GetState() == Preparing && req.GetState() != skepv1.DeploymentSummary_STATE_UNSPECIFIED {
-		End(tx, d, req.GetState(), req.GetError())
+		End(tx, d, req.GetState(), req.GetError(), reported(req.GetFailure()))
 	}
 	return d, nil
 }
@@ -97,8 +97,9 @@ func ownSummary(tx *store.Tx, random io.Reader, stack, id, who string) (*skepv1.
 		return nil, model.Errorf(model.Denied, "permission denied: deployment %s of stack %s belongs to %s", id, stack, By(d))
 	case d != nil:
 		return d, nil
-	case !hasRoomForSummaries(tx.Snapshot(), stack):
-		return nil, model.Errorf(model.Precondition, "stack %s: the swarm has the deployments of too many stacks without services", stack)
+	}
+	if err := makeRoomForSummaries(tx, stack); err != nil {
+		return nil, err
 	}
 	return newSummary(tx, random, stack, id, who)
 }
@@ -106,7 +107,7 @@ func ownSummary(tx *store.Tx, random io.Reader, stack, id, who string) (*skepv1.
 func reopen(d *skepv1.DeploymentSummary, state State) {
 	d.State, d.Ended, d.Error, d.RolledBack, d.Kept = state, nil, "", nil, nil
 	d.Broken, d.Advice, d.UndoneBy, d.UndoneService, d.Cause, d.Regression = nil, "", "", "", "", nil
-	d.Backups, d.SkippedBackup = nil, false
+	d.Backups, d.SkippedBackup, d.Failure = nil, false, nil
 }
 
 // AddWarnings records the warnings of a deployment, unless the summary has as many. Notes do not count.
@@ -123,11 +124,8 @@ func AddWarnings(d *skepv1.DeploymentSummary, texts []string) {
 }
 
 // Submit hands the summary with an ID to the deployment that the leader runs, and returns its ID. It creates one for a
-// client that has none, and returns "" if the swarm cannot keep it.
+// client that has none.
 func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1.Deployment, joined bool) (string, error) {
-	if !hasRoomForSummaries(tx.Snapshot(), run.GetStack()) {
-		return "", nil
-	}
 	if id == "" {
 		var err error
 		if id, err = model.NewID(random); err != nil {
@@ -147,9 +145,9 @@ func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1
 	return id, putAsNewest(tx, random, d) // it may have been built for longer than a later one
 }
 
-// End gives a summary its verdict. The caller stores it.
-func End(tx *store.Tx, d *skepv1.DeploymentSummary, state State, reason string) {
-	d.State, d.Error, d.Ended = state, printable.Text(reason), timestamppb.New(tx.Now())
+// End gives a summary its verdict, with the text and the code of a failure. The caller stores it.
+func End(tx *store.Tx, d *skepv1.DeploymentSummary, state State, text string, failure *Failure) {
+	d.State, d.Error, d.Failure, d.Ended = state, printable.Text(text), failure, timestamppb.New(tx.Now())
 	if d.GetVerdict() != state {
 		d.EndsFailure = state == Deployed && IsFailure(previousVerdict(tx.Snapshot(), d))
 		d.Verdict, d.VerdictAt = state, d.GetEnded()

@@ -108,6 +108,9 @@ func runningAfterChanges(s *store.Snapshot, r *skepv1.GitRecord, summaries []*sk
 	at, isMixed := history.CurrentOfStack(s, stack, deployed), false
 	for i := 0; at < 0 && i < len(all); i++ { // look past the edits of single services
 		at = slices.IndexFunc(deployed, func(revision history.StackRevision) bool { return servesSame(revision, all[i]) })
+		if at < 0 && all[i].IsRollback { // which keeps guards, and the number of replicas
+			at = slices.IndexFunc(deployed, func(revision history.StackRevision) bool { return history.SameRelease(revision, all[i]) })
+		}
 		isMixed = isMixed || at < 0 && all[i].Message == history.RollbackMessage
 	}
 	if at < 0 && CurrentMessage(s, stack) == status.GetDeployedMessage() { // the job found the services as they are

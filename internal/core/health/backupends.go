@@ -2,18 +2,13 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -37,17 +32,4 @@ func endedBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
 		})
 	}
 	return notes
-}
-
-// rollbackWarnings warns if the current rollout of a service is an automatic rollback that has ended its backups.
-func rollbackWarnings(s *store.Snapshot, service *api.Service, current *skepv1.Rollout) []string {
-	if current.GetKind() != rollout.AutomaticRollback {
-		return nil
-	}
-	revisions := history.Of(s, service.GetId())
-	i := slices.IndexFunc(revisions, func(r history.Revision) bool { return r.Who == history.AutomaticRollback })
-	if i < 0 || i+1 == len(revisions) {
-		return nil
-	}
-	return backups.EndWarnings(revisions[i+1].Spec, service.GetSpec())
 }

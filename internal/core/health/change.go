@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -121,7 +119,7 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 	switch kind, reported := faults[code]; {
 	case reported:
 		for t, f := range e.taskFaults() {
-			if t.GetServiceId() == v.GetId() && f.GetKind() == kind && !lifecycle.NodeRanOutOfMemory(f.GetDetail()) {
+			if t.GetServiceId() == v.GetId() && f.GetKind() == kind && !f.GetNodeOutOfMemory() {
 				tasks = append(tasks, t)
 			}
 		}
@@ -156,9 +154,14 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 // culprit returns the task that paused a service's update. If the task history no longer has it, it returns what the
 // rollout has recorded of it.
 func (e *evaluation) culprit(v *service) *api.Task {
-	return cmp.Or(e.State.Task(v.cause().GetTaskId()), &api.Task{
-		SpecVersion: v.record.GetSpecVersion(), Status: &api.TaskStatus{State: api.TaskState_FAILED, Err: v.cause().GetError()},
-	})
+	if t := e.State.Task(v.cause().GetTaskId()); t != nil {
+		return t
+	}
+	status := &api.TaskStatus{State: api.TaskState_FAILED, Err: v.cause().GetError()}
+	if v.cause().GetNodeOutOfMemory() {
+		reason.SetError(status, status.GetErr(), reason.New(reason.OutOfMemory, reason.NodeOutOfMemory))
+	}
+	return &api.Task{SpecVersion: v.record.GetSpecVersion(), Status: status}
 }
 
 // causesOf returns which changes can cause the problem of a task, and for how long a revision stays suspect.

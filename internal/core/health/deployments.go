@@ -7,7 +7,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -39,7 +38,7 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 			text += ". The last successful deployment was " + title
 		}
 		text += ". Deploy the stack again"
-		if lifecycle.NodeRanOutOfMemory(d.Error) {
+		if d.NodeOutOfMemory {
 			text += " once the node has free memory"
 		} else if e.lastSubmitted(stack).GetRevision() != 0 {
 			text += orRun(rollback.Advise(e.State, rollback.Request{Stack: stack}).Command())

@@ -80,7 +80,7 @@ func sources() []source {
 		transferProblems,
 		reportOnly(backupProblems, wrongPathProblems),
 		reportOnly(standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
-		staleDirectoryProblems, dockerWriterProblems, regressionProblems, leftServiceProblems,
+		staleDirectoryProblems, dockerWriterProblems, regressionProblems, leftServiceProblems, migrationProblems,
 	}
 }
 

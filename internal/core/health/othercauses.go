@@ -6,7 +6,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -26,7 +25,7 @@ const (
 
 // nodeExplains reports whether the node of a task may be why it fails.
 func (e *evaluation) nodeExplains(t *api.Task) bool {
-	return reason.OfTask(t).Has(reason.NodeFault) || lifecycle.NodeRanOutOfMemory(t.GetStatus().GetErr()) ||
+	return reason.OfTask(t).Has(reason.NodeFault) || reason.OfTask(t).Has(reason.NodeOutOfMemory) ||
 		workload.RejectedByNode(t) || nodespec.CannotStart(e.State.Node(t.GetNodeId()))
 }
 

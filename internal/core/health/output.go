@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -23,7 +22,7 @@ func (e *evaluation) textOf(t *api.Task, text string) string {
 	r := reason.OfTask(t)
 	own := reason.WithoutOutput(text, r.Output)
 	output := strings.TrimPrefix(text, own)
-	if len(r.MemoryHolders) > 0 && lifecycle.NodeRanOutOfMemory(own) {
+	if r.Has(reason.NodeOutOfMemory) {
 		own += timeline.HeldBy(e.State, r.MemoryHolders)
 	}
 	if e.OmitOutput {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -35,7 +36,9 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		IgnoresFailures: spec.GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE,
 		Warnings:        v.addressWarnings(),
 	}
-	r.RollbackWarnings = rollbackWarnings(state, record, v.rollout)
+	for _, kept := range v.rollout.GetKept() {
+		r.RollbackWarnings = append(r.RollbackWarnings, deployments.KeptText(kept))
+	}
 	r.StayedUp = v.stayedUp(now.Add(-r.GetMonitor().AsDuration()))
 	if v.code == problemcode.CrashLoop { // its tasks may outlast the monitor period
 		r.Warnings = append(r.Warnings, v.GetReason())
@@ -122,7 +125,8 @@ func failureOf(t *api.Task) *skepv1.TaskFailure {
 	status := t.GetStatus()
 	return &skepv1.TaskFailure{
 		TaskId: t.GetId(), Permanent: volumespec.UsedFormerMount(t), NeverHealthy: reason.OfTask(t).Has(reason.NeverHealthy),
-		Text: "task " + model.StateName(status.GetState()) + ": " + cmp.Or(status.GetErr(), status.GetMessage()),
+		NodeOutOfMemory: reason.OfTask(t).Has(reason.NodeOutOfMemory),
+		Text:            "task " + model.StateName(status.GetState()) + ": " + cmp.Or(status.GetErr(), status.GetMessage()),
 	}
 }
 

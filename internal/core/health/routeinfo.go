@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
@@ -15,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // Routes describes the HTTPS routes in the scope of the input at a time.
@@ -41,14 +43,11 @@ func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRou
 	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled()}
 	claims := routes.ServedHostsOf(in.State, sites)
 	for _, site := range sites {
-		for _, text := range faultTexts(settings, site) {
+		for _, text := range e.siteFaults(site) {
 			resp.Faults = append(resp.Faults, "service "+site.Name()+": "+text)
 		}
 		if !settings.GetEnabled() {
 			continue
-		}
-		if f := e.authFault(site); f.missing {
-			resp.Faults = append(resp.Faults, "service "+site.Name()+": "+f.text)
 		}
 		for _, r := range site.Routes {
 			resp.Routes = append(resp.Routes, e.routeInfo(site, r, claims))
@@ -243,4 +242,29 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 	default:
 		return append(notes, "the last hop is unencrypted "+protocol+" in network "+name+"; a network with the option encrypted protects it")
 	}
+}
+
+// AuthRefusals says why routers refuse all requests for a service with forward authentication, which may be nil.
+func AuthRefusals(s *store.Snapshot, service *api.Service, now time.Time) (list []string) {
+	if service.GetSpec().GetAnnotations().GetLabels()[routes.AuthLabel] == "" {
+		return nil
+	}
+	e := newEvaluation(Input{State: s}, now)
+	for _, site := range routes.SitesOf(s, service) {
+		list = append(list, e.siteFaults(site)...)
+	}
+	return list
+}
+
+// siteFaults says which routes of a site routers do not serve.
+func (e *evaluation) siteFaults(site routes.Site) []string {
+	settings := routes.Settings().Get(e.State)
+	list := faultTexts(settings, site)
+	if !settings.GetEnabled() {
+		return list
+	}
+	if f := e.authFault(site); f.missing {
+		list = append(list, f.text)
+	}
+	return list
 }

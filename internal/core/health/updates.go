@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -54,7 +53,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 		u.code, u.text = problemcode.UpdatePaused, "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
 		if t := e.State.Task(cause.GetTaskId()); workload.RejectedByNode(t) {
 			u.advice = rejectionAdvice(e.State.Node(t.GetNodeId()))
-		} else if lifecycle.NodeRanOutOfMemory(u.failure) {
+		} else if cause.GetNodeOutOfMemory() {
 			u.advice = "free memory on the node, then run `skep resume SERVICE`"
 		} else if rollout.PausedByFailure(r) {
 			u.advice = "deploy a fix" + orRun(cmp.Or(e.rollbackCommand(v), "skep resume SERVICE"))
@@ -173,7 +172,7 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
 			advice := v.update.advice
-			byNode := workload.RejectedByNode(e.State.Task(v.cause().GetTaskId())) || lifecycle.NodeRanOutOfMemory(v.update.failure)
+			byNode := workload.RejectedByNode(e.State.Task(v.cause().GetTaskId())) || v.cause().GetNodeOutOfMemory()
 			if step := e.rotationAdvice(v); step != "" && !byNode {
 				advice = step
 			}

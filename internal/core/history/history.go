@@ -1,5 +1,6 @@
 // Package history records the revisions of services and stacks. Each change to a service is stored as a resource of a
-// dedicated kind, and the oldest revisions are overwritten. A stack's revisions are derived from those of its services.
+// dedicated kind, and the oldest are overwritten, except for the last releases that have worked.
+// A stack's revisions are derived from those of its services.
 //
 // The functions read an immutable snapshot or write within a transaction, and keep no state. The caller supplies the
 // author of a change.
@@ -29,7 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Kept is the number of revisions retained for each service.
+// Kept is the number of revisions retained for each service: those of the last releases that have worked, and the newest.
 const Kept = 10
 
 // ServiceLabel names the service on a revision's resource. StackLabel names the stack on a stack's resource.
@@ -54,11 +55,15 @@ type Revision struct {
 	Message string
 	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
 	Incomplete bool
+	// Unstable is set if it was replaced while it kept failing after its deployment had succeeded.
+	Unstable bool
 	// Restores is set if the revision returned the service to an earlier one.
 	Restores bool
 
 	stack   uint64 // the revision of its stack that it belongs to
 	removed bool   // this revision records the service's removal
+	// replacedIn is the stack revision of its successor if that is no longer retained, and otherwise zero.
+	replacedIn uint64
 }
 
 // StackNumber returns the revision of its stack that a revision belongs to, or zero.
@@ -68,16 +73,30 @@ func (r Revision) StackNumber() uint64 { return r.stack }
 func (r Revision) AsStack() StackRevision {
 	return StackRevision{
 		Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Specs: []*api.ServiceSpec{r.Spec}, Incomplete: r.Incomplete,
-		IsRollback: r.isRollback(),
+		IsRollback: r.isRollback(), Unstable: r.Unstable,
 	}
 }
 
 func (r Revision) isRollback() bool { return r.Restores || r.Who == AutomaticRollback }
 
-// place returns the resource for a revision number, and its name. The resources form a ring buffer of size Kept.
-func place(s *store.Snapshot, serviceID string, number uint64) (r *api.Resource, name string) {
-	name = model.RevisionKind + "/" + serviceID + "/" + strconv.FormatUint(number%Kept, 10)
+// place returns one of the Kept resources that can hold a revision of a service, and its name.
+func place(s *store.Snapshot, serviceID string, index uint64) (r *api.Resource, name string) {
+	name = model.RevisionKind + "/" + serviceID + "/" + strconv.FormatUint(index, 10)
 	r, _ = s.Get(model.Resources, s.IDByName(model.Resources, name)).(*api.Resource)
+	return r, name
+}
+
+// placeOf is place for the resource that holds the revision with a number, or else for one that is unused.
+func placeOf(s *store.Snapshot, serviceID string, number uint64) (r *api.Resource, name string) {
+	for i := range uint64(Kept) {
+		other, otherName := place(s, serviceID, i)
+		switch revision, ok := decode(other); {
+		case !ok:
+			r, name = other, otherName
+		case revision.Number == number:
+			return other, otherName
+		}
+	}
 	return r, name
 }
 
@@ -156,7 +175,7 @@ func decode(r *api.Resource) (Revision, bool) {
 	return Revision{
 		Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), Incomplete: stored.GetIncomplete(),
 		Message: stored.GetMessage(), stack: stored.GetStackRevision(), removed: stored.GetRemoved(),
-		Restores: r.GetAnnotations().GetLabels()[restoredLabel] != "",
+		Restores: r.GetAnnotations().GetLabels()[restoredLabel] != "", Unstable: stored.GetUnstable(), replacedIn: stored.GetReplacedIn(),
 	}, true
 }
 
@@ -179,6 +198,8 @@ type Author struct {
 	Deployment, Message string
 	// Restores is set if the change returns services to earlier revisions.
 	Restores bool
+	// IsUnstable reports whether a service that the change replaces keeps failing since its deployment. It may be nil.
+	IsUnstable func(*api.Service) bool
 }
 
 // rollsBack reports whether the change is a rollback that a user has asked for.
@@ -238,7 +259,7 @@ func add(tx *store.Tx, before, after *api.Service, author Author) error {
 	var newest uint64
 	if known := Of(tx.Snapshot(), after.GetId()); len(known) > 0 {
 		newest = known[0].Number
-		if err := markIncomplete(tx, before, after, known); err != nil {
+		if err := markReplaced(tx, before, after, known, author); err != nil {
 			return err
 		}
 	} else if before != nil {
@@ -256,25 +277,30 @@ func add(tx *store.Tx, before, after *api.Service, author Author) error {
 	if err != nil {
 		return err
 	}
-	return put(tx, after, Revision{
+	return retain(tx, after, Revision{
 		Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, Restores: author.Restores, stack: stack,
 		Message: author.Message,
 	})
 }
 
+// put stores a revision in its own place, or in an unused one.
 func put(tx *store.Tx, service *api.Service, r Revision) error {
-	spec, err := proto.Marshal(bare(r.Spec))
+	return putInPlaceOf(tx, service, r, r.Number)
+}
+
+func putInPlaceOf(tx *store.Tx, service *api.Service, r Revision, replaced uint64) error {
+	spec, err := proto.Marshal(Bare(r.Spec))
 	if err != nil {
 		return model.Wrap(model.Invalid, err, "record service revision")
 	}
 	payload, err := anypb.New(&skepv1.ServiceRevision{
 		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete,
-		Message: r.Message,
+		Message: r.Message, Unstable: r.Unstable, ReplacedIn: r.replacedIn,
 	})
 	if err != nil {
 		return model.Wrap(model.Internal, err, "record service revision")
 	}
-	old, name := place(tx.Snapshot(), service.GetId(), r.Number)
+	old, name := placeOf(tx.Snapshot(), service.GetId(), replaced)
 	labels := map[string]string{ServiceLabel: model.NameOf(service)}
 	if r.Restores {
 		labels[restoredLabel] = service.GetId()
@@ -316,8 +342,8 @@ func forget(tx *store.Tx, serviceID string) error {
 	return nil
 }
 
-// bare returns a spec without what is not part of a revision: registry credentials and an autoscaled replica count.
-func bare(spec *api.ServiceSpec) *api.ServiceSpec {
+// Bare returns a spec without what is not part of a revision: registry credentials and an autoscaled replica count.
+func Bare(spec *api.ServiceSpec) *api.ServiceSpec {
 	spec = autoscale.Unscaled(spec)
 	if spec.GetTask().GetContainer().GetPullOptions() == nil {
 		return spec

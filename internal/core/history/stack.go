@@ -41,6 +41,8 @@ type StackRevision struct {
 	Specs   []*api.ServiceSpec // sorted by name, without registry credentials
 	// Incomplete is set if one of Specs never ran, or its deployment has not deployed all services.
 	Incomplete bool
+	// Unstable is set if one of Specs is that of an unstable revision.
+	Unstable bool
 	// IsRollback is set if a user or the swarm has returned services to earlier revisions.
 	IsRollback bool
 }
@@ -76,7 +78,10 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 			switch {
 			case at < 0:
 				whole = whole && list[len(list)-1].Number == 1 // added later; otherwise its spec is lost
+			case list[at].replacedIn != 0 && list[at].replacedIn <= r.Number:
+				whole = false
 			case !list[at].removed:
+				r.Unstable = r.Unstable || list[at].Unstable
 				r.Specs = append(r.Specs, list[at].Spec)
 				r.Incomplete = r.Incomplete || list[at].Incomplete
 			}
@@ -97,7 +102,7 @@ func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
 	for service := range s.ServicesOfStack(stack) {
 		if stackOf(service.GetSpec()) == stack && workload.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
-			now[service.GetSpec().GetAnnotations().GetName()] = specdiff.Normal(bare(service.GetSpec()))
+			now[service.GetSpec().GetAnnotations().GetName()] = specdiff.Normal(Bare(service.GetSpec()))
 		}
 	}
 	return slices.IndexFunc(list, func(r StackRevision) bool {
@@ -137,6 +142,7 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 	member := record.GetMembers()[at]
 	if member.GetChanged() == record.GetNewest() || !continues(record, author, tx.Now()) {
 		record.Newest++
+		record.Working = Working(OfStack(tx.Snapshot(), stack))
 	}
 	if author.Deployment != "" {
 		record.DeploymentDigest, record.DeploymentRevision = author.Deployment, record.GetNewest()
@@ -229,7 +235,7 @@ func leave(tx *store.Tx, service *api.Service, author Author) error {
 		Number: known[0].Number + 1, Spec: service.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, stack: number, removed: true,
 		Message: author.Message,
 	}
-	if err := put(tx, service, gone); err != nil {
+	if err := retain(tx, service, gone); err != nil {
 		return err
 	}
 	return clean(tx, stack, author.Deployment != "" || author.Restores)

@@ -40,7 +40,7 @@ func RollbackOf(r *api.Resource) (stack string, rollback *skepv1.StackRollback) 
 }
 
 // Companions returns the service whose rollback is pending in a stack, and those that follow it: the ones that the same
-// deployment updated, before the failure or after it. Jobs and migrations are neither undone nor run again.
+// deployment updated, before the failure or after it.
 func Companions(s *store.Snapshot, stack string) (failed *api.Service, others []*api.Service) {
 	_, record := stackRecord(s, stack)
 	pending := record.GetRollback()
@@ -49,8 +49,7 @@ func Companions(s *store.Snapshot, stack string) (failed *api.Service, others []
 	}
 	for _, m := range record.GetMembers() {
 		service, revisions := s.Service(m.GetServiceId()), Of(s, m.GetServiceId())
-		runsToCompletion := workload.RunsToCompletion(service.GetSpec())
-		if service.GetPreviousSpec() == nil || runsToCompletion || len(revisions) < 2 || revisions[0].Who == AutomaticRollback {
+		if service.GetPreviousSpec() == nil || len(revisions) < 2 || revisions[0].Who == AutomaticRollback {
 			continue
 		}
 		if at := revisions[0].stack; at == pending.GetFailed() || at > pending.GetAfter() {

@@ -1,12 +1,15 @@
 package history
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -27,4 +30,61 @@ func DeployedValues(s *store.Snapshot, from, to *api.ServiceSpec) []string {
 			return e.GetKey() == DeployedIndex && e.GetVal() == ValueDigest(current)
 		})
 	})
+}
+
+// HasFailedWith reports whether a service has had the value of a secret with an ID, and has never worked with it.
+func HasFailedWith(s *store.Snapshot, service *api.Service, secretID string) bool {
+	hasHad, hasWorked := outcomeWith(s, service, secretID)
+	return hasHad && !hasWorked && !workload.RunsToCompletion(service.GetSpec()) // a rotation does not run a job
+}
+
+func outcomeWith(s *store.Snapshot, service *api.Service, secretID string) (hasHad, hasWorked bool) {
+	for _, r := range WithVerdicts(s, service) {
+		if model.UsesSecret(r.Spec.GetTask().GetContainer(), secretID) {
+			hasHad, hasWorked = true, hasWorked || !r.Incomplete && !r.Unstable
+		}
+	}
+	return hasHad, hasWorked
+}
+
+// ValueHasWorked reports whether a service has worked with the current or a former value of a secret, and none has only
+// failed with it.
+func ValueHasWorked(s *store.Snapshot, value *api.Secret) (hasWorked bool) {
+	s = s.Whole()
+	name := cmp.Or(secretspec.FormerValueOf(value), model.NameOf(value))
+	isOfSecret := func(r *api.SecretReference) bool { return r.GetSecretName() == name }
+	for service := range s.Services() {
+		if !slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), isOfSecret) {
+			continue
+		}
+		if HasFailedWith(s, service, value.GetId()) {
+			return false
+		}
+		_, works := outcomeWith(s, service, value.GetId())
+		hasWorked = hasWorked || works
+	}
+	return hasWorked
+}
+
+// FormerValues returns the former values of a secret, in the order in which they were replaced, the last first.
+func FormerValues(s *store.Snapshot, name string) (list []*api.Secret) {
+	for o := range s.All(model.Secrets) {
+		if value, _ := o.(*api.Secret); secretspec.FormerValueOf(value) == name {
+			list = append(list, value)
+		}
+	}
+	slices.SortFunc(list, func(a, b *api.Secret) int {
+		return cmp.Compare(b.GetMeta().GetVersion().GetIndex(), a.GetMeta().GetVersion().GetIndex())
+	})
+	return list
+}
+
+// LastWorkingValue returns the newest former value of a secret that has worked, or nil.
+func LastWorkingValue(s *store.Snapshot, name string) *api.Secret {
+	for _, value := range FormerValues(s, name) {
+		if ValueHasWorked(s, value) {
+			return value
+		}
+	}
+	return nil
 }

@@ -19,7 +19,7 @@ func Same(a, b *api.ServiceSpec) bool {
 	if specdiff.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
 		return false
 	}
-	a, b = bare(a), bare(b)
+	a, b = Bare(a), Bare(b)
 	return proto.Equal(a, b) || proto.Equal(specdiff.Normal(a), specdiff.Normal(b))
 }
 
@@ -50,20 +50,22 @@ func IncompletePrevious(s *store.Snapshot, service *api.Service) uint64 {
 	return number
 }
 
-// markIncomplete marks the revisions of the rollout that a change from before to after has ended, unless it had
-// succeeded. known are the service's revisions.
-func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) error {
+// markReplaced marks the revisions of the rollout that a change from before to after has ended, unless they have worked.
+// known are the service's revisions.
+func markReplaced(tx *store.Tx, before, after *api.Service, known []Revision, author Author) error {
 	current := Current(before, known)
 	if current < 0 || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
 		return nil
 	}
 	record := rollout.Of(tx.Snapshot(), after)
 	ended := rollout.Find(record, rollout.Current(record).GetId()-1)
-	if ended == nil || ran(ended, before.GetSpec()) {
+	isIncomplete := ended != nil && !ran(ended, before.GetSpec())
+	isUnstable := !isIncomplete && author.IsUnstable != nil && author.IsUnstable(before)
+	if !isIncomplete && !isUnstable {
 		return nil
 	}
 	for _, r := range ofTemplate(known[current:]) {
-		r.Incomplete = true
+		r.Incomplete, r.Unstable = r.Incomplete || isIncomplete, r.Unstable || isUnstable
 		if err := put(tx, before, r); err != nil {
 			return err
 		}
@@ -92,7 +94,7 @@ func WithVerdicts(s *store.Snapshot, service *api.Service) []Revision {
 // ofTemplate returns the leading revisions that have the template of the first, such as those that scaling has added.
 func ofTemplate(list []Revision) []Revision {
 	n := 1
-	for n < len(list) && orch.SameTemplate(list[n].Spec, list[0].Spec) {
+	for n < len(list) && list[n].replacedIn == 0 && orch.SameTemplate(list[n].Spec, list[0].Spec) {
 		n++
 	}
 	return list[:n]

@@ -36,6 +36,7 @@ func All() []Kind {
 		{model.GitKind, Stack, NoUser, SpecAdmitted, Listed, stackInKey}, // its job has the rights of an operator
 		{model.StackKind, Stack, Viewers, SpecAdmitted, Listed, stackInLabel},
 		{model.DeploymentKind, Stack, Operators, SpecAdmitted, Listed, stackInKey},
+		{model.DeploymentPartKind, Stack, NoUser, SpecAdmitted, Unlisted, nil},
 		{model.EndedDeploymentsKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.DeploymentHistoryKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.ImportedProjectKind, Stack, Operators, NoInput, Unlisted, stackInKey}, // only names

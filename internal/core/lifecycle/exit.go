@@ -119,7 +119,14 @@ func (x Exit) Reason() (r reason.Reason) {
 	case x.Unhealthy:
 		r = r.With(reason.Unhealthy)
 	}
-	return r
+	if !x.OOMKilled || state == api.TaskState_COMPLETE || r.Has(reason.NodeFault) {
+		return r
+	}
+	r.MemoryLimit = x.MemoryLimit
+	if x.NodeOutOfMemory || x.MemoryLimit <= 0 {
+		return r.With(reason.OutOfMemory, reason.NodeOutOfMemory)
+	}
+	return r.With(reason.OutOfMemory)
 }
 
 // WithoutLog shortens a text for display, by the log lines that it quotes. To keep a container's output private, use

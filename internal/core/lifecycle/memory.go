@@ -1,12 +1,6 @@
 package lifecycle
 
-import (
-	"fmt"
-	"regexp"
-	"strings"
-
-	"github.com/skep-dev/skep/internal/core/reason"
-)
+import "fmt"
 
 const nodeShortage = "out of memory on the node"
 
@@ -22,13 +16,3 @@ func OutOfMemory(limit int64, ofNode bool) string {
 	}
 	return fmt.Sprintf("out of memory (limit %.6g MiB)", mebibytes)
 }
-
-var outOfMemory = regexp.MustCompile(`out of memory (\(limit|on the node \(the task) [^()]+\)`)
-
-// OutOfMemoryIn returns the text of OutOfMemory that an error contains before any output of a container, or "". It has
-// no reason code: earlier nodes report only the text, and rollouts, deployments and events store only that.
-func OutOfMemoryIn(err string) string { return outOfMemory.FindString(reason.WithoutOutput(err, "")) }
-
-// NodeRanOutOfMemory reports whether an error is that of a kill because a node ran out of memory. Any task of the node
-// may have caused that.
-func NodeRanOutOfMemory(err string) bool { return strings.HasPrefix(OutOfMemoryIn(err), nodeShortage) }

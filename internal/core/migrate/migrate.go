@@ -34,6 +34,7 @@ func steps() []step {
 		guardRoutes,
 		enableAutoPrune,
 		notifyDeployments,
+		interruptDeployments,
 	}
 }
 

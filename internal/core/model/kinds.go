@@ -30,6 +30,8 @@ const (
 	EventsKind = "skep.events"
 	// DeploymentKind is the kind of the resources that hold the deployments that the leader runs.
 	DeploymentKind = "skep.deployment"
+	// DeploymentPartKind is the kind of the resources that hold the services which those deployments are to write.
+	DeploymentPartKind = "skep.deployment-part"
 	// EndedDeploymentsKind is the kind of the resources that hold the results of recent deployments.
 	EndedDeploymentsKind = "skep.ended-deployments"
 	// VolumeKind is the kind of the resources that record the copies and the users of a local volume.

@@ -8,13 +8,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
-	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -143,6 +139,7 @@ func (w *work) cause(code skepv1.RolloutCause_Code, i *item, detail string) *ske
 	c := &skepv1.RolloutCause{Code: code, Detail: detail, At: timestamppb.New(w.Clock)}
 	if i != nil {
 		c.TaskId, c.Error, c.Output = i.GetId(), i.GetStatus().GetErr(), reason.OfTask(i.Task).Output
+		c.NodeOutOfMemory = i.because(reason.NodeOutOfMemory)
 		if i.stopped() {
 			c.Error = model.EndOf(i.Task)
 		}
@@ -151,10 +148,15 @@ func (w *work) cause(code skepv1.RolloutCause_Code, i *item, detail string) *ske
 }
 
 // canRollBack reports whether the previous spec is a target for an automatic rollback: it has not failed, the current
-// rollout is no rollback itself, and the stack's quota has room for it.
+// rollout is no rollback itself, it hides no data, and the stack's quota has room for it. A node's lack of memory says
+// nothing about the current spec.
 func (w *work) canRollBack() bool {
-	previous := w.service.GetPreviousSpec()
-	if previous == nil || rollout.Returns(w.rollout) || w.rollouts.GetPrevious() == rollout.VerdictFailed {
+	hasTarget := w.Restored != nil && w.service.GetPreviousSpec() != nil && w.rollouts.GetPrevious() != rollout.VerdictFailed
+	if !hasTarget || rollout.Returns(w.rollout) || w.rollout.GetCause().GetNodeOutOfMemory() {
+		return false
+	}
+	previous, _ := w.Restored()
+	if previous == nil {
 		return false
 	}
 	most := w.mostOf(previous)
@@ -173,8 +175,8 @@ func (w *work) mostOf(spec *api.ServiceSpec) *uint64 {
 // as far as the stack's quota allows.
 func (w *work) rollBack() {
 	s, failed := w.editService(), w.rollout
-	restored := adoptedspec.Keep(s.GetSpec(), routespec.KeepAuth(s.GetSpec(), s.GetPreviousSpec()))
-	s.Spec, s.SpecVersion = releasedefaults.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), restored)), NextSpecVersion(s)
+	restored, kept := w.Restored()
+	s.Spec, s.SpecVersion = restored, NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())
@@ -182,7 +184,7 @@ func (w *work) rollBack() {
 	}
 	version := s.GetSpecVersion().GetIndex()
 	w.rollout = rollout.Supersede(w.rollouts, rollout.Start{
-		Kind: rollout.AutomaticRollback, ServiceVersion: version, SpecVersion: version, Trigger: failed.GetCause(),
+		Kind: rollout.AutomaticRollback, ServiceVersion: version, SpecVersion: version, Trigger: failed.GetCause(), Kept: kept,
 		Stable: w.rollouts.GetPrevious() == rollout.VerdictStable, Now: failed.GetStarted().AsTime(), // as in Docker
 	})
 	w.rollouts.Previous = skepv1.ServiceRollouts_VERDICT_UNSPECIFIED

@@ -63,6 +63,9 @@ type View struct {
 	Most *uint64
 	// MostOf returns what Most would be if the service had another spec. If it is nil, Most applies to all specs.
 	MostOf func(*api.ServiceSpec) *uint64
+	// Restored returns the spec that failure_action writes, and the settings that this keeps. The spec is nil if the service
+	// must not return. If the function is nil, no service does.
+	Restored func() (*api.ServiceSpec, []*skepv1.KeptService)
 	// Headroom returns how many of the service's tasks may start now, given what still runs in its stack. It is called at
 	// most once, when a task is ready to start. A nil function or a nil result means no limit.
 	Headroom func() *Headroom

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -175,6 +176,9 @@ func (w *world) view() View {
 		Cluster: w.cluster, Limit: w.limit, Most: w.most,
 		Began: w.began, Seen: w.seen, NodeSince: w.nodeSince, Clock: w.clock(),
 		Commands: w.commands, DrainSince: w.drainSince, Occupied: func(string) bool { return w.occupied },
+	}
+	v.Restored = func() (*api.ServiceSpec, []*skepv1.KeptService) { // core/rollback has the rules
+		return autoscale.Keep(w.service.GetSpec(), w.service.GetPreviousSpec()), nil
 	}
 	if w.traffic != nil {
 		v.Traffic = func(id string) Traffic { return w.traffic[image(w.task(id))] }

@@ -88,3 +88,15 @@ func (b Bindings) Texts(p Port) []string {
 	}
 	return out
 }
+
+// Label returns the value of netspec.PublishAddressLabel that ReadBindings reads as b.
+func (b Bindings) Label() string {
+	var entries []string
+	for port, addresses := range b {
+		for _, a := range addresses {
+			entries = append(entries, fmt.Sprintf("%d/%s=%s", port.Number, strings.ToLower(port.Protocol.String()), a))
+		}
+	}
+	slices.Sort(entries)
+	return strings.Join(entries, ",")
+}

@@ -128,6 +128,7 @@ func Headlines() map[string]string {
 		GitPaused:                "following the branch is paused",
 		GitCommitWaiting:         "a commit is waiting",
 		ReleaseUnstable:          "fails since its last deployment",
+		MigrationMissing:         "has not run on the current data",
 		GitServiceLeft:           "no longer in the files, but still running",
 		GitOtherService:          "not in the files",
 		GitWarnings:              "a commit was deployed with warnings",

@@ -45,6 +45,7 @@ const (
 	UpdateBlocked        = "update-blocked"
 	DeploymentFailed     = "deployment-failed"
 	ReleaseUnstable      = "release-unstable"
+	MigrationMissing     = "migration-missing"
 	StackRollbackFailed  = "stack-rollback-failed"
 	StackMixedVersions   = "stack-mixed-versions"
 	FollowFailed         = "follow-failed"

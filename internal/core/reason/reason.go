@@ -37,6 +37,8 @@ const (
 	NeverHealthy          = skepv1.StatusReason_CODE_NEVER_HEALTHY
 	FormerMount           = skepv1.StatusReason_CODE_FORMER_MOUNT
 	NodeCannotStart       = skepv1.StatusReason_CODE_NODE_CANNOT_START
+	OutOfMemory           = skepv1.StatusReason_CODE_OUT_OF_MEMORY
+	NodeOutOfMemory       = skepv1.StatusReason_CODE_NODE_OUT_OF_MEMORY
 	NoMemoryToOverlap     = skepv1.StatusReason_CODE_NO_MEMORY_TO_OVERLAP
 	VolumeForbidsOverlap  = skepv1.StatusReason_CODE_VOLUME_FORBIDS_OVERLAP
 )
@@ -58,6 +60,8 @@ type Reason struct {
 	Output string
 	// MemoryHolders held the most memory, for a task that was killed because its node ran out of it.
 	MemoryHolders []*skepv1.MemoryHolder
+	// MemoryLimit is that of the task in bytes, for OutOfMemory. It is zero for none.
+	MemoryLimit int64
 }
 
 // New returns a reason with some codes.
@@ -113,7 +117,8 @@ func encode(r Reason, text string) *skepv1.StatusReason {
 		return nil
 	}
 	return &skepv1.StatusReason{
-		Codes: r.Codes, Subject: r.Subject, Output: r.Output, MemoryHolders: r.MemoryHolders, Checksum: crc32.ChecksumIEEE([]byte(text)),
+		Codes: r.Codes, Subject: r.Subject, Output: r.Output, MemoryHolders: r.MemoryHolders, MemoryLimit: r.MemoryLimit,
+		Checksum: crc32.ChecksumIEEE([]byte(text)),
 	}
 }
 
@@ -121,7 +126,7 @@ func decode(stored *skepv1.StatusReason, text string) (r Reason, ok bool) {
 	if stored == nil || stored.GetChecksum() != crc32.ChecksumIEEE([]byte(text)) {
 		return r, false
 	}
-	return Reason{stored.GetCodes(), stored.GetSubject(), stored.GetOutput(), stored.GetMemoryHolders()}, true
+	return Reason{stored.GetCodes(), stored.GetSubject(), stored.GetOutput(), stored.GetMemoryHolders(), stored.GetMemoryLimit()}, true
 }
 
 // reasonError is an error with the reason for the status that it causes.

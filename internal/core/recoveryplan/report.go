@@ -2,6 +2,7 @@ package recoveryplan
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,9 +71,9 @@ func obstaclesOf(s *store.Snapshot, r *skepv1.Recovery, refused map[string]error
 				group[i].GetError(), repeat, group[i].GetName())
 		}
 		for _, p := range group {
-			if err := refused[Key(p)]; model.KindOf(err) == model.Exists {
-				cause, _, _ := strings.Cut(err.Error(), ": add --replace") // which is a flag of another command
-				text = fmt.Sprintf("its restore cannot begin: %s. Move that data away and %s, or use it as it is with `skep backup skip PATH`",
+			err := refused[Key(p)]
+			if cause, isNotEmpty := errors.AsType[transfers.NotEmptyError](err); isNotEmpty {
+				text = fmt.Sprintf("its restore cannot begin: %v. Move that data away and %s, or use it as it is with `skep backup skip PATH`",
 					cause, repeat)
 			} else if err != nil {
 				text = fmt.Sprintf("its restore cannot begin: %v. Then %s", err, repeat)

@@ -91,7 +91,7 @@ func command(st *step) string {
 	case skepv1.RemedyStep_SCALE:
 		return fmt.Sprintf("skep scale %s=%d", service, st.GetReplicas())
 	case skepv1.RemedyStep_ROLLBACK:
-		return "skep rollback " + service
+		return "skep rollback " + service + " --accept" // it is advised to return the mounts
 	case skepv1.RemedyStep_REMOVE_SERVICE:
 		return "skep rm --service " + service
 	default: // the other subcommands have the name of their action, and take only the replica

@@ -31,27 +31,31 @@ func (a Advice) Command() string {
 }
 
 // Advise returns the rollback to recommend for the service or the stack of a request. Its target is before the request's
-// Revision, if that is set, and is no release that has been rolled back from.
+// Revision, if that is set, and is a release that has worked, and that no rollback has left. If that Revision has only
+// scaled services, the target is the one before it.
 func Advise(s *store.Snapshot, req Request) Advice {
 	sc, err := scopeOf(s, req)
 	if err != nil || sc.isMigration() {
 		return Advice{}
 	}
 	suspect := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == req.Revision })
+	if suspect >= 0 && !history.IsRelease(sc.list, suspect) && history.IsAdvisable(sc.list, suspect+1) && sc.plan(suspect+1).changesSpecs() {
+		return Advice{Name: sc.name(), Revision: sc.list[suspect+1].Number}
+	}
 	for at, d := sc.next(max(sc.current, suspect) + 1); at >= 0; at, d = sc.next(at + 1) {
-		if sc.wasRolledBackFrom(at) {
-			continue
-		}
 		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number}
 		plan := sc.plan(at)
 		if d == otherSpecs && plan.changesSpecs() {
 			return advice
 		}
 		withValues := *sc
-		if withValues.Secrets, advice.Secrets = true, true; sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).changesSpecs() {
+		withValues.Secrets, advice.Secrets = true, true
+		if sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).changesSpecs() {
 			return advice
 		}
-		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool { return step.Stays && hasFailed(s, step.Service) })
+		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool {
+			return (step.Stays || len(step.Kept) > 0) && hasFailed(s, step.Service)
+		})
 		if !sc.isRolledBack() || keepsFailure { // what has changed stays, and an earlier release is not what has worked last
 			break
 		}

@@ -2,14 +2,19 @@ package rollback
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,11 +25,22 @@ import (
 
 const isJob = "it is a job or a migration"
 
-// keep leaves the service of a step as it is. otherwise says how to make it return.
-func (p *Plan) keep(step *Step, reason, otherwise string) {
+// keep leaves the service of a step as it is, and returns its entry in Kept. otherwise says how to make it return.
+func (p *Plan) keep(step *Step, reason, otherwise string) *skepv1.KeptService {
 	step.Spec, step.Writes, step.Stays = step.Service.GetSpec(), false, true
-	step.Notes = append(step.Notes, "not rolled back, because "+reason+"; "+otherwise)
-	p.Kept = append(p.Kept, &skepv1.KeptService{Name: step.Name, Reason: reason})
+	step.Notes = append(step.Notes, strings.TrimSuffix("not rolled back, because "+reason+"; "+otherwise, "; "))
+	kept := &skepv1.KeptService{Name: step.Name, Reason: reason}
+	p.Kept = append(p.Kept, kept)
+	return kept
+}
+
+// keepUnlessAccepted is keep for a service that returns with the user's consent.
+func (p *Plan) keepUnlessAccepted(step *Step, reason string) {
+	p.keep(step, reason, p.howToAccept()).NeedsConsent = true
+}
+
+func (p *Plan) howToAccept() string {
+	return "`" + cmp.Or(p.accept, "skep rollback --accept") + "` returns it too"
 }
 
 // runsWhenWritten reports whether any of some specs is that of a migration, or of a job without a schedule.
@@ -73,6 +89,52 @@ func (sc *scope) keepDatabases(p *Plan) {
 		advice := cmp.Or(Advise(sc.s, Request{Service: step.Service}).Command(), "skep rollback "+step.Name)
 		p.keep(step, "it is protected, and only its tag has a new image", "`"+advice+"` downgrades it")
 	}
+}
+
+// keepMounts keeps the protected services that would no longer see their data, unless they have never been ready with it.
+func (sc *scope) keepMounts(p *Plan) {
+	for _, step := range p.Steps {
+		if !step.Writes || step.Service == nil || step.Spec == nil {
+			continue
+		}
+		now := step.Service.GetSpec()
+		if !volumes.Protects(sc.s, now) && !volumes.Exclusive(now) {
+			continue
+		}
+		for _, m := range now.GetTask().GetContainer().GetMounts() {
+			if volumespec.PersistsWrites(m) && !hasMount(step.Spec.GetTask(), m) && sc.hasBeenReadyWith(step.Service, m) {
+				p.keepUnlessAccepted(step, "it would no longer see its data in "+m.GetSource())
+				break
+			}
+		}
+	}
+}
+
+// hasMount reports whether a spec has the source of a mount at the same path.
+func hasMount(spec *api.TaskSpec, m *api.Mount) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), func(other *api.Mount) bool {
+		isSamePart := other.GetVolumeOptions().GetSubpath() == m.GetVolumeOptions().GetSubpath()
+		return other.GetType() == m.GetType() && other.GetSource() == m.GetSource() && isSamePart &&
+			path.Clean(other.GetTarget()) == path.Clean(m.GetTarget())
+	})
+}
+
+// readyAfter is how long a task that has ended must have lived to count as one that was ready.
+const readyAfter = time.Minute
+
+// hasBeenReadyWith reports whether a service may have served clients with a mount.
+func (sc *scope) hasBeenReadyWith(service *api.Service, m *api.Mount) bool {
+	for t := range sc.s.TasksByService(service.GetId()) {
+		lived := model.StatusTime(t).Sub(t.GetMeta().GetCreatedAt().AsTime())
+		wasReady := model.Started(t) && model.Terminal(t.GetStatus().GetState()) && !reason.OfTask(t).Has(reason.NeverHealthy) &&
+			lived > readyAfter
+		if hasMount(t.GetSpec(), m) && (workload.Ready(t) || wasReady) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(history.WithVerdicts(sc.s, service), func(r history.Revision) bool {
+		return !r.Incomplete && hasMount(r.Spec.GetTask(), m)
+	})
 }
 
 // onlyTagMoved reports whether two specs differ only in the image that a registry has had for their tag.

@@ -1,7 +1,9 @@
-// Package rollback decides the target of a rollback, what returns and what stays. Commands, the web UI, the advice in
-// status and the automatic rollbacks of stacks all ask it. Docker's `service rollback` and failure_action keep their
-// own target, the previous spec. The functions are pure; writing the specs is left to control/features/releases and
-// control/stackrollback.
+// Package rollback plans all rollbacks: those of `skep rollback` and the web UI, `docker service rollback`, failure_action,
+// the label skep.rollback=stack and a failed commit. The advice in status asks it too.
+//
+// A rollback returns code and settings, and keeps whatever protects or holds data: the values of secrets, migrations,
+// databases, the guards of routes and ports, and the labels for backups. The functions are pure. control/versions,
+// control/ops and core/orch write the specs.
 package rollback
 
 import (
@@ -17,14 +19,33 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
+// Trigger says who asks for a rollback. All but ByUser return services to their previous specs.
+type Trigger int
+
+const (
+	// ByUser is `skep rollback`, which returns to a revision.
+	ByUser Trigger = iota
+	// ByDocker is `docker service rollback`.
+	ByDocker
+	// ByFailureAction follows the failure of a service's update, which the state does not show yet.
+	ByFailureAction
+	// ByStack follows the failure of a service with the label skep.rollback=stack, or that of a commit.
+	ByStack
+)
+
 // Request asks for the rollback of a service, or of a stack if Service is nil.
 type Request struct {
+	Trigger Trigger
 	Stack   string
 	Service *api.Service
-	// Revision is the target. Zero selects the newest earlier one that has succeeded, and differs in more than a restart.
+	// Revision is the target of a user. Zero selects the newest earlier release that has worked, and implies KeepsReplicas.
 	Revision uint64
-	// Secrets also restores the values of secrets, and Jobs the jobs and migrations of a stack.
-	Secrets, Jobs bool
+	// KeepsReplicas leaves the number of tasks of a service alone if it was scaled last.
+	KeepsReplicas bool
+	// Secrets also restores the values of secrets, Jobs the jobs and migrations of a stack, and Accept all that needs consent.
+	Secrets, Jobs, Accept bool
+	// Commit is set if ByStack also undoes a commit.
+	Commit *Commit
 }
 
 // Plan is what a rollback does.
@@ -34,15 +55,17 @@ type Plan struct {
 	Message  string
 	// Steps has the services that exist now or in the target, by name.
 	Steps []*Step
-	// Kept names the services and the values of secrets that differ from the target, and stay.
+	// Kept names the services, the settings and the values of secrets that differ from the target, and stay.
 	Kept []*skepv1.KeptService
 	// Undone are the revisions of the stack that the rollback undoes. Restored is the one that returns.
 	Undone   []uint64
 	Restored uint64
-	// IsInadvisable is set if the target is a release that has been rolled back from, or that of a migration.
+	// IsInadvisable is set if the target is a release that has not worked or has been rolled back from, or that of a migration.
 	IsInadvisable bool
 
 	advised []string // see howToKeep
+	// accept is the command that also returns what needs consent.
+	accept string
 }
 
 // Step is what becomes of one service.
@@ -55,6 +78,8 @@ type Step struct {
 	Writes, Stays bool
 	// Notes say what a user may not expect.
 	Notes []string
+	// Kept are the settings of the service that return only with consent.
+	Kept []*skepv1.KeptService
 }
 
 // Verb says what a step that Writes has done.
@@ -78,12 +103,15 @@ func (p *Plan) Changes() bool {
 	return slices.ContainsFunc(p.Steps, func(step *Step) bool { return step.Writes })
 }
 
-// For returns the plan of a rollback. It fails if that would change nothing, unless the request names a revision that
-// already runs.
+// For returns the plan of a rollback. That of a user fails if it would change nothing, unless the request names a revision
+// that already runs.
 func For(s *store.Snapshot, req Request) (*Plan, error) {
 	sc, err := scopeOf(s, req)
 	if err != nil {
 		return nil, err
+	}
+	if req.Trigger != ByUser {
+		return sc.planPrevious()
 	}
 	at, err := sc.target()
 	if err != nil {
@@ -107,28 +135,46 @@ func For(s *store.Snapshot, req Request) (*Plan, error) {
 // plan returns the plan for one of the revisions.
 func (sc *scope) plan(at int) *Plan {
 	target := sc.list[at]
-	plan := &Plan{Revision: target.Number, Message: sc.messageOf(at), Steps: sc.steps(target)}
-	plan.IsInadvisable = sc.wasRolledBackFrom(at) || sc.isMigration()
+	plan := &Plan{Revision: target.Number, Message: sc.messageOf(at), Steps: sc.steps(at)}
+	plan.IsInadvisable = !history.IsAdvisable(sc.list, at) || sc.isMigration()
 	plan.Undone, plan.Restored = sc.stackNumbers[:at], sc.stackNumbers[at]
-	if sc.Service == nil {
-		sc.keepJobs(plan)
-		sc.keepDatabases(plan)
-	}
-	for _, step := range plan.Steps {
-		if !step.Stays {
-			sc.noteValues(plan, step, specNamed(target.Specs, step.Name))
-		}
-	}
+	plan.accept = Advice{Name: sc.name(), Revision: target.Number}.Command() + " --accept"
+	sc.keepAll(plan, target.Specs)
 	return plan
 }
 
+// keepAll takes from a plan whatever protects or holds data. targets are the specs that its steps return to.
+func (sc *scope) keepAll(p *Plan, targets []*api.ServiceSpec) {
+	if sc.Service == nil {
+		sc.keepJobs(p)
+	}
+	switch {
+	case sc.Trigger == ByUser && sc.Service == nil:
+		sc.keepDatabases(p)
+	case sc.Commit != nil:
+		sc.keepWriters(p)
+	}
+	if !sc.Accept {
+		sc.keepMounts(p)
+		sc.keepSettings(p)
+	}
+	for _, step := range p.Steps {
+		if !step.Stays {
+			sc.noteValues(p, step, specNamed(targets, step.Name))
+		}
+	}
+}
+
 // steps returns the steps that restore all of a revision but the values of secrets that stay.
-func (sc *scope) steps(target history.StackRevision) (steps []*Step) {
-	failed := sc.failedValues(target)
+func (sc *scope) steps(at int) (steps []*Step) {
+	target := sc.list[at]
 	for _, spec := range target.Specs {
 		step := &Step{Name: spec.GetAnnotations().GetName(), Writes: true}
 		step.Service = sc.services[step.Name]
-		step.Spec = restored(sc.s, step.Service, spec, func(r *api.SecretReference) bool { return sc.Secrets || failed[valueKey(sc.s, r)] })
+		step.Spec = sc.restored(step.Service, spec)
+		if sc.keepsReplicas() && sc.wasScaledSince(at, step.Name) {
+			step.Spec = history.WithReplicasOf(step.Service.GetSpec(), step.Spec)
+		}
 		if step.Service != nil {
 			sc.compare(step)
 		}
@@ -143,13 +189,13 @@ func (sc *scope) steps(target history.StackRevision) (steps []*Step) {
 	return steps
 }
 
-// compare leaves a service alone that has the spec of a step, apart from a restart. A write still ends a rollout that is
-// paused, and runs a job that the request names.
+// compare leaves a service alone that has the spec of a step, apart from a restart. A user's rollback still ends a
+// rollout that is paused, and runs a job that the request names. One service always returns to its previous spec.
 func (sc *scope) compare(step *Step) {
 	now := step.Service.GetSpec()
 	switch {
-	case differs(now, step.Spec):
-	case rollout.CurrentOf(sc.s, step.Service).GetPaused() && !workload.RunsToCompletion(now):
+	case differs(now, step.Spec), sc.Service != nil && sc.Trigger != ByUser:
+	case rollout.CurrentOf(sc.s, step.Service).GetPaused() && !workload.RunsToCompletion(now) && sc.Trigger == ByUser:
 	default:
 		step.Spec, step.Writes = now, sc.Service != nil && model.IsJob(now)
 	}

@@ -3,6 +3,7 @@ package rollback
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -26,6 +27,8 @@ type scope struct {
 	// stackNumbers has the revision of the stack for each of list.
 	stackNumbers []uint64
 	services     map[string]*api.Service // by name
+	// failed is the result of failedValues, once that is needed.
+	failed map[string]bool
 }
 
 func scopeOf(s *store.Snapshot, req Request) (*scope, error) {
@@ -44,7 +47,7 @@ func scopeOf(s *store.Snapshot, req Request) (*scope, error) {
 		}
 	}
 	sc.list = history.OfStack(s, req.Stack)
-	if len(sc.list)+len(sc.services) == 0 {
+	if len(sc.list)+len(sc.services) == 0 && req.Trigger == ByUser {
 		return nil, model.NotFoundError("stack", req.Stack)
 	}
 	for _, r := range sc.list {
@@ -76,35 +79,68 @@ func (sc *scope) isBeingDeployed() bool {
 type distance int
 
 const (
-	// same revisions differ at most in a restart, or in the values of rotated secrets.
+	// same revisions differ at most in a restart, in the number of replicas, or in the values of rotated secrets.
 	same distance = iota
 	// otherValues differ only in values of secrets that deployments have set, and that would stay.
 	otherValues
 	otherSpecs
 )
 
-func (sc *scope) distanceOf(r history.StackRevision) (d distance) {
-	for _, step := range sc.steps(r) {
-		if differs(step.Service.GetSpec(), step.Spec) {
+func (sc *scope) distanceOf(at int) (d distance) {
+	for _, step := range sc.steps(at) {
+		if differs(step.Service.GetSpec(), history.WithReplicasOf(step.Service.GetSpec(), step.Spec)) {
 			return otherSpecs
 		}
-		if len(history.DeployedValues(sc.s, specNamed(r.Specs, step.Name), step.Spec)) > 0 {
+		if len(history.DeployedValues(sc.s, specNamed(sc.list[at].Specs, step.Name), step.Spec)) > 0 {
 			d = otherValues
 		}
 	}
 	return d
 }
 
-// next returns the index of the first revision from an index on that has succeeded and differs from what runs, or -1.
+// next returns the index of the first release from an index on that has worked and differs from what runs, or -1.
 func (sc *scope) next(from int) (at int, d distance) {
 	for at = from; at < len(sc.list); at++ {
-		if !sc.list[at].Incomplete {
-			if d = sc.distanceOf(sc.list[at]); d != same {
-				return at, d
-			}
+		if !history.IsAdvisable(sc.list, at) {
+			continue
+		}
+		if d = sc.distanceOf(at); d != same {
+			return history.ReleaseOf(sc.list, at), d
 		}
 	}
 	return -1, same
+}
+
+func (sc *scope) keepsReplicas() bool { return sc.KeepsReplicas || sc.Revision == 0 }
+
+// wasScaledSince reports whether a service has its number of replicas from a change after a revision that is no release.
+func (sc *scope) wasScaledSince(at int, name string) bool {
+	for i := max(0, sc.current); i < at; i++ {
+		if model.Replicas(specNamed(sc.list[i].Specs, name)) != model.Replicas(specNamed(sc.list[i+1].Specs, name)) {
+			return !history.IsRelease(sc.list, i)
+		}
+	}
+	return false
+}
+
+// checkNotRepeated fails if the release that runs is a user's rollback, and has not failed. A script that repeats its
+// command must neither bring the bad release back, nor go back further.
+func (sc *scope) checkNotRepeated() error {
+	if sc.current < 0 {
+		return nil
+	}
+	r := sc.list[history.ReleaseOf(sc.list, sc.current)]
+	hasFailure := slices.ContainsFunc(slices.Collect(maps.Values(sc.services)), func(service *api.Service) bool {
+		return hasFailed(sc.s, service) && !workload.RunsToCompletion(service.GetSpec())
+	})
+	if !r.IsRollback || r.Who == history.AutomaticRollback || hasFailure || sc.isBeingDeployed() {
+		return nil
+	}
+	text := sc.subject() + " has already been rolled back, so nothing was changed: name a revision from `skep history " + sc.name() + "`"
+	if at, d := sc.next(sc.current + 1); d == otherSpecs {
+		text += ", as in `" + Advice{Name: sc.name(), Revision: sc.list[at].Number}.Command() + "`"
+	}
+	return model.Errorf(model.Precondition, "%s", text)
 }
 
 // target returns the index of the revision that the request returns to.
@@ -115,6 +151,9 @@ func (sc *scope) target() (int, error) {
 		}
 		return 0, model.Errorf(model.NotFound, "the swarm remembers no revision %d of %s: `skep history %s` lists those that it does",
 			sc.Revision, sc.subject(), sc.name())
+	}
+	if err := sc.checkNotRepeated(); err != nil {
+		return 0, err
 	}
 	switch at, d := sc.next(sc.current + 1); d {
 	case otherSpecs:
@@ -138,8 +177,8 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 	advice := "`skep history " + sc.name() + "` lists the revisions"
 	switch {
 	case hasEarlier:
-		return 0, model.Errorf(model.Precondition, "a rollback of %s would change nothing: its earlier revisions that have succeeded "+
-			"differ only in restarts, or in the values of rotated secrets. %s", sc.subject(), advice)
+		return 0, model.Errorf(model.Precondition, "a rollback of %s would change nothing: its earlier revisions that have worked "+
+			"differ only in restarts, in the number of replicas, or in the values of rotated secrets. %s", sc.subject(), advice)
 	case sc.Service == nil:
 		advice += ", and `skep rollback SERVICE` returns a service to its last version that ran"
 	case len(sc.list) == history.Kept && sc.Service.GetPreviousSpec() != nil:
@@ -153,9 +192,7 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 // before.
 func (sc *scope) choiceError(at int) error {
 	text := fmt.Sprintf("nothing was changed: the last change of %s set only values of secrets, which return only on request", sc.subject())
-	if !sc.wasRolledBackFrom(at) {
-		text += "\nto undo the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number, Secrets: true}.Command() + "`"
-	}
+	text += "\nto undo the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number, Secrets: true}.Command() + "`"
 	for d := otherValues; d == otherValues; {
 		at, d = sc.next(at + 1)
 	}
@@ -166,36 +203,13 @@ func (sc *scope) choiceError(at int) error {
 	return model.Errorf(model.Precondition, "%s", text)
 }
 
-// wasRolledBackFrom reports whether a rollback after a revision has left its release.
-func (sc *scope) wasRolledBackFrom(at int) bool {
-	for i, r := range sc.list[:at] {
-		if left := sc.list[i+1]; r.IsRollback && sameRelease(left, sc.list[at]) && !sameRelease(left, r) {
-			return true
-		}
-	}
-	return false
-}
-
 // messageOf returns the message of the deployment that has made the release of a revision, or "".
 func (sc *scope) messageOf(at int) string {
 	for i, r := range sc.list[at:] {
 		hasMadeIt := !r.IsRollback && (i == 0 || !r.Incomplete) // one that has failed in its migration leaves the release before it
-		if r.Message != "" && hasMadeIt && sameRelease(r, sc.list[at]) {
+		if r.Message != "" && hasMadeIt && history.SameRelease(r, sc.list[at]) {
 			return r.Message
 		}
 	}
 	return ""
-}
-
-// sameRelease reports whether two revisions run the same tasks, apart from restarts, and from jobs beside other services.
-func sameRelease(a, b history.StackRevision) bool {
-	serving := func(r history.StackRevision) []*api.ServiceSpec {
-		if specs := slices.DeleteFunc(slices.Clone(r.Specs), workload.RunsToCompletion); len(specs) > 0 {
-			return specs
-		}
-		return r.Specs
-	}
-	return slices.EqualFunc(serving(a), serving(b), func(x, y *api.ServiceSpec) bool {
-		return x.GetAnnotations().GetName() == y.GetAnnotations().GetName() && history.SameTasks(x, y)
-	})
 }

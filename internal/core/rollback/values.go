@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
-	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
 )
@@ -78,60 +77,61 @@ func undoesFailedRotation(s *store.Snapshot, service *api.Service, earlier *api.
 	return FailedRotation(s, service) && orch.SameTemplate(earlier, service.GetPreviousSpec())
 }
 
-// addFailedValues adds the keys of the values that have failed in a service since it had an earlier spec.
-func addFailedValues(failed map[string]bool, s *store.Snapshot, service *api.Service, earlier *api.ServiceSpec) {
-	var names []string
-	if FailedRotation(s, service) && hasFailed(s, service) {
-		// The previous spec is the last that has worked. An earlier one may have a value that was replaced for a reason.
-		outdated := history.NewValues(earlier, service.GetPreviousSpec())
-		names = slices.DeleteFunc(history.NewValues(service.GetPreviousSpec(), service.GetSpec()), func(name string) bool {
-			return slices.Contains(outdated, name)
-		})
+// failedValues returns the keys of the secrets whose current value has failed in any service. They return in all.
+func (sc *scope) failedValues() map[string]bool {
+	if sc.failed != nil {
+		return sc.failed
 	}
-	hasReturned := rollout.CurrentOf(s, service).GetKind() == rollout.AutomaticRollback
-	for _, r := range secretsOf(earlier) {
-		isBackInUse := hasReturned && history.RotatedAway(s, r) && model.UsesSecret(service.GetSpec().GetTask().GetContainer(), r.GetSecretId())
-		if isBackInUse || slices.Contains(names, r.GetSecretName()) {
-			failed[valueKey(s, r)] = true
-		}
-	}
-}
-
-// failedValues returns the keys of the values that have failed in any service since a revision. They return in all.
-func (sc *scope) failedValues(target history.StackRevision) map[string]bool {
-	failed := map[string]bool{}
-	for _, spec := range target.Specs {
-		if service := sc.services[spec.GetAnnotations().GetName()]; service != nil {
-			addFailedValues(failed, sc.s, service, spec)
-		}
-	}
-	return failed
-}
-
-// restored returns the spec that a rollback to a revision writes. service is nil if it has been removed. returns selects
-// the secrets that get the values of the revision.
-func restored(
-	s *store.Snapshot, service *api.Service, revision *api.ServiceSpec, returns func(*api.SecretReference) bool,
-) *api.ServiceSpec {
-	if service != nil {
-		revision = releasedefaults.Keep(service.GetSpec(), adoptedspec.Keep(service.GetSpec(), revision))
-	}
-	returnsAll := undoesFailedRotation(s, service, revision)
-	spec := WithCurrentPayloads(s, revision)
-	for i, r := range secretsOf(spec) {
-		then := secretsOf(revision)[i]
-		if (returnsAll || returns(then)) && s.Whole().Secret(then.GetSecretId()) != nil {
-			r.SecretId = then.GetSecretId()
-			continue
-		}
-		// A service that was rolled back to a former value keeps it: the current value may have caused the failure.
-		for _, now := range secretsOf(service.GetSpec()) {
-			if now.GetSecretName() == r.GetSecretName() && !history.FollowsRelease(s, r) {
-				r.SecretId = now.GetSecretId()
+	sc.failed = map[string]bool{}
+	for _, service := range sc.services {
+		isFailing := hasFailed(sc.s, service) || sc.Trigger == ByFailureAction
+		for _, r := range secretsOf(service.GetSpec()) {
+			current := sc.s.IDByName(model.Secrets, r.GetSecretName())
+			hasReturned := r.GetSecretId() != current
+			if (isFailing || hasReturned) && !history.FollowsRelease(sc.s, r) && history.HasFailedWith(sc.s, service, current) {
+				sc.failed[valueKey(sc.s, r)] = true
 			}
 		}
 	}
+	return sc.failed
+}
+
+// restored returns the spec that a rollback to a revision writes. service is nil if it has been removed.
+func (sc *scope) restored(service *api.Service, revision *api.ServiceSpec) *api.ServiceSpec {
+	if service != nil {
+		revision = releasedefaults.Keep(service.GetSpec(), adoptedspec.Keep(service.GetSpec(), revision))
+	}
+	spec := WithCurrentPayloads(sc.s, revision)
+	undoesRotation := undoesFailedRotation(sc.s, service, revision)
+	for i, r := range secretsOf(spec) {
+		then := secretsOf(revision)[i]
+		var working *api.Secret
+		if sc.failedValues()[valueKey(sc.s, then)] {
+			working = history.LastWorkingValue(sc.s, then.GetSecretName())
+		}
+		switch exists := sc.s.Whole().Secret(then.GetSecretId()) != nil; {
+		case sc.Secrets && exists:
+			r.SecretId = then.GetSecretId()
+		case working != nil:
+			r.SecretId = working.GetId()
+		case undoesRotation && exists:
+			r.SecretId = then.GetSecretId()
+		case !history.FollowsRelease(sc.s, r):
+			// A service that was rolled back to a former value keeps it: the current value may have caused the failure.
+			r.SecretId = cmp.Or(secretIn(service.GetSpec(), r.GetSecretName()).GetSecretId(), r.GetSecretId())
+		}
+	}
 	return spec
+}
+
+// secretIn returns the reference of a spec to the secret with a name, or nil.
+func secretIn(spec *api.ServiceSpec, name string) *api.SecretReference {
+	for _, r := range secretsOf(spec) {
+		if r.GetSecretName() == name {
+			return r
+		}
+	}
+	return nil
 }
 
 // keepValue names a secret that keeps its value, once.
@@ -147,15 +147,17 @@ func (sc *scope) noteValues(p *Plan, step *Step, target *api.ServiceSpec) {
 	kept := history.NewValues(target, step.Spec)
 	for _, r := range secretsOf(target) {
 		name, former := r.GetSecretName(), sc.s.Secret(r.GetSecretId())
-		switch isKept := slices.Contains(kept, name); {
+		written, isKept := secretIn(step.Spec, name), slices.Contains(kept, name)
+		isCurrent := written.GetSecretId() == secretIn(step.Service.GetSpec(), name).GetSecretId()
+		switch {
+		case step.Writes && history.RotatedAway(sc.s, written) && (!isKept || !isCurrent):
+			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value"+p.howToKeep(sc.s, sc.s.Secret(written.GetSecretId())))
 		case isKept && former == nil:
 			p.Kept = keepValue(p.Kept, name)
 			step.Notes = append(step.Notes, "secret "+name+" keeps its value: the swarm no longer has the earlier one")
 		case isKept:
 			p.Kept = keepValue(p.Kept, name)
 			step.Notes = append(step.Notes, "secret "+name+" keeps its value; --secrets restores the earlier one")
-		case step.Writes && history.RotatedAway(sc.s, r):
-			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value"+p.howToKeep(sc.s, former))
 		}
 	}
 }

@@ -61,7 +61,9 @@ type Start struct {
 	SkipCanary bool
 	// Trigger is the failure that causes an automatic rollback.
 	Trigger *skepv1.RolloutCause
-	Now     time.Time
+	// Kept are the settings that a return to the previous spec leaves as they are.
+	Kept []*skepv1.KeptService
+	Now  time.Time
 }
 
 // Supersede ends the current rollout, unless it has its verdict, and adds another one, which it returns.
@@ -73,7 +75,7 @@ func Supersede(record *Record, s Start) *skepv1.Rollout {
 		enter(old, Superseded)
 	}
 	r := &skepv1.Rollout{
-		Id: old.GetId() + 1, Kind: s.Kind, Phase: Pending, Stable: s.Stable, SkipsCanary: s.SkipCanary, Trigger: s.Trigger,
+		Id: old.GetId() + 1, Kind: s.Kind, Phase: Pending, Stable: s.Stable, SkipsCanary: s.SkipCanary, Trigger: s.Trigger, Kept: s.Kept,
 		ServiceVersion: s.ServiceVersion, FirstSpecVersion: s.SpecVersion, LastSpecVersion: s.SpecVersion,
 	}
 	if old != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -30,11 +31,12 @@ type MemoryKills struct {
 // repeats of an event, even those before that time.
 func MemoryKillsSince(s *store.Snapshot, since time.Time) (list []MemoryKills) {
 	for _, e := range List(s, Query{Type: taskFailed, Since: since, contains: "out of memory"}) {
-		cause := lifecycle.OutOfMemoryIn(e.GetText())
-		if cause == "" {
+		shortage := e.GetShortage()
+		if shortage == nil {
 			continue
 		}
-		kills := MemoryKills{Service: e.GetService(), OfNode: lifecycle.NodeRanOutOfMemory(cause), Last: e.GetTime().AsTime()}
+		cause := lifecycle.OutOfMemory(shortage.GetLimit(), shortage.GetOfNode())
+		kills := MemoryKills{Service: e.GetService(), OfNode: shortage.GetOfNode(), Last: e.GetTime().AsTime()}
 		i := slices.IndexFunc(list, func(k MemoryKills) bool { return k.Service == kills.Service && k.OfNode == kills.OfNode })
 		if i < 0 {
 			kills.Cause = cause + ". Raise the limit, or reduce what the service uses"
@@ -72,4 +74,12 @@ func nameHolders(s *store.Snapshot, e *skepv1.Event) {
 	isHidden := func(h *skepv1.MemoryHolder) bool { return s.Service(h.GetServiceId()) == nil }
 	e.MemoryHolders = slices.DeleteFunc(e.GetMemoryHolders(), isHidden)
 	e.Text += HeldBy(s, e.GetMemoryHolders())
+}
+
+// shortageOf returns which memory has run out for a task, or nil.
+func shortageOf(r reason.Reason) *skepv1.MemoryShortage {
+	if !r.Has(reason.OutOfMemory) {
+		return nil
+	}
+	return &skepv1.MemoryShortage{Limit: r.MemoryLimit, OfNode: r.Has(reason.NodeOutOfMemory)}
 }

@@ -25,7 +25,7 @@ func (d *deriver) task(old, t *api.Task) {
 	case api.TaskState_FAILED, api.TaskState_REJECTED:
 		about := aboutService(t.GetServiceAnnotations())
 		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
-		about.MemoryHolders = reason.OfTask(t).MemoryHolders
+		about.MemoryHolders, about.Shortage = reason.OfTask(t).MemoryHolders, shortageOf(reason.OfTask(t))
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
 		if diedInCrash(t) {
 			d.outage(old, d.undisturbedSince(old))
@@ -71,11 +71,13 @@ func whyFailed(status *api.TaskStatus) string {
 	text := reason.ErrorWithoutOutput(status)
 	rest, exited := strings.CutPrefix(text, "task: non-zero exit (")
 	code, rest, _ := strings.Cut(rest, ")")
-	switch {
+	switch r := reason.OfStatus(status); {
 	case status.GetState() == api.TaskState_REJECTED:
 		return strings.TrimSuffix("rejected: "+text, ": ")
-	case reason.OfStatus(status).Has(reason.Unhealthy):
-		return strings.TrimSuffix("health check failed; a process was killed: "+lifecycle.OutOfMemoryIn(text), "; a process was killed: ")
+	case r.Has(reason.Unhealthy) && r.Has(reason.OutOfMemory):
+		return "health check failed; a process was killed: " + lifecycle.OutOfMemory(r.MemoryLimit, r.Has(reason.NodeOutOfMemory))
+	case r.Has(reason.Unhealthy):
+		return "health check failed"
 	case !exited:
 		return cmp.Or(strings.TrimPrefix(text, "task: "), "the cause is unknown")
 	case strings.HasPrefix(rest, ": "):

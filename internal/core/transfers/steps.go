@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/recoveries"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -169,6 +170,11 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	if err := deployments.NoteRestore(tx, random, t); err != nil {
 		return err
 	}
+	if at := dataTime(tx.Snapshot(), t); at != nil {
+		if err := reruns.NoteTransfer(tx, random, t, at.AsTime()); err != nil {
+			return err
+		}
+	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()
 	for _, other := range List(tx.Snapshot()) {
 		if other.GetId() == t.GetReverts() { // its copy is in use again
@@ -254,4 +260,14 @@ func Forget(tx *store.Tx, random io.Reader) error {
 		}
 	}
 	return nil
+}
+
+// dataTime returns the time of the data that a transfer brings back, or nil if that is current.
+func dataTime(s *store.Snapshot, t *skepv1.VolumeTransfer) *timestamppb.Timestamp {
+	for _, other := range List(s) {
+		if other.GetId() == t.GetReverts() {
+			return other.GetEndedAt()
+		}
+	}
+	return cmp.Or(t.GetBackup().GetTime(), t.GetStandby().GetTime())
 }

@@ -154,3 +154,9 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 	}
 	return nil, model.Errorf(model.Precondition, "the tasks have nowhere to go: %s", why)
 }
+
+// NotEmptyError says that a restore would overwrite the files of a directory.
+type NotEmptyError struct{ Path, Node string }
+
+// Error implements error.
+func (e NotEmptyError) Error() string { return e.Path + " on node " + e.Node + " is not empty" }

@@ -1,8 +1,10 @@
 package variables
 
 import (
+	"bytes"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
@@ -13,13 +15,25 @@ type Author = skepv1.VariableAuthor
 // IsOperator reports whether an author is known not to be an admin. A variable without an author counts as an admin's.
 func IsOperator(a *Author) bool { return a != nil && !a.GetAdmin() }
 
-// Change returns the variables after a request, and what has changed. before is nil if the stack has no variables, and
-// by is nil if the swarm cannot record authors yet.
+// Usage says what deployments have done with the values of a stack's variables. With the zero value, none has run.
+type Usage struct {
+	// Now is the time of the change, and Succeeded the beginning of the last deployment that has worked.
+	Now, Succeeded time.Time
+	// Settings are the encoded specs of the services that work, and the values of their secrets.
+	Settings [][]byte
+}
+
+func (u Usage) runs(value string) bool {
+	return value != "" && slices.ContainsFunc(u.Settings, func(data []byte) bool { return bytes.Contains(data, []byte(value)) })
+}
+
+// Change returns the variables after a request, and what has changed. before is nil if the stack has no variables.
 func Change(
-	before *skepv1.StackVariables, req *skepv1.SetVariablesRequest, by *Author,
+	before *skepv1.StackVariables, req *skepv1.SetVariablesRequest, by *Author, u Usage,
 ) (*skepv1.StackVariables, *skepv1.SetVariablesResponse, error) {
 	after := &skepv1.StackVariables{Stack: req.GetStack(), Values: map[string]string{}, Authors: map[string]*Author{}}
-	after.Previous = map[string]*skepv1.PreviousValue{}
+	after.Previous, after.Changes = map[string]*skepv1.PreviousValue{}, map[string]*skepv1.VariableChange{}
+	maps.Copy(after.GetChanges(), before.GetChanges())
 	maps.Copy(after.GetPrevious(), before.GetPrevious())
 	maps.Copy(after.GetValues(), before.GetValues())
 	maps.Copy(after.GetAuthors(), before.GetAuthors())
@@ -29,12 +43,16 @@ func Change(
 		}
 		delete(after.GetValues(), name)
 		delete(after.GetPrevious(), name)
+		delete(after.GetChanges(), name)
 	}
+	var restored []string
 	for _, name := range req.GetRestore() {
 		if err := checkRestore(before, req, name); err != nil {
 			return nil, nil, err
 		}
-		after.Values[name] = before.GetPrevious()[name].GetValue()
+		if !before.GetChanges()[name].GetRollback() { // a repeated rollback changes nothing
+			after.Values[name], restored = before.GetPrevious()[name].GetValue(), append(restored, name)
+		}
 	}
 	for name, value := range req.GetSet() {
 		if err := CheckOne(name, value); err != nil {
@@ -43,18 +61,19 @@ func Change(
 		after.Values[name] = value
 	}
 	resp := &skepv1.SetVariablesResponse{Changed: !maps.Equal(before.GetValues(), after.GetValues())}
-	names := slices.AppendSeq(slices.Concat(req.GetRemove(), req.GetRestore()), maps.Keys(req.GetSet()))
+	names := slices.AppendSeq(slices.Concat(req.GetRemove(), restored), maps.Keys(req.GetSet()))
 	slices.Sort(names)
 	var changed []string
 	for _, name := range slices.Compact(names) {
 		if by != nil && attribute(before, after, name, by) {
 			resp.Adopted = append(resp.Adopted, name)
 		}
-		if slices.Contains(req.GetRestore(), name) && keepsAuthor(before.GetPrevious()[name], by) {
+		if slices.Contains(restored, name) && keepsAuthor(before.GetPrevious()[name], by) {
 			restoreAuthor(before, after, name)
 		}
-		if was, wasSet := before.GetValues()[name]; wasSet && was != after.GetValues()[name] && !slices.Contains(req.GetRemove(), name) {
-			after.Previous[name] = &skepv1.PreviousValue{Value: was, Author: before.GetAuthors()[name]}
+		was, wasSet := before.GetValues()[name]
+		if is, isSet := after.GetValues()[name]; isSet && (!wasSet || was != is) {
+			noteChange(before, after, name, slices.Contains(restored, name), u)
 			changed = append(changed, name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -75,4 +76,30 @@ func PreviousValues(v *skepv1.StackVariables) map[string]string {
 		values[name] = p.GetValue()
 	}
 	return values
+}
+
+// noteChange records in after that a variable has got another value, and which earlier one it keeps for a rollback.
+func noteChange(before, after *skepv1.StackVariables, name string, isRollback bool, u Usage) {
+	change := &skepv1.VariableChange{At: timestamppb.New(u.Now)}
+	after.Changes[name] = change
+	value, wasSet := before.GetValues()[name]
+	if !wasSet {
+		return
+	}
+	last, previous := before.GetChanges()[name], before.GetPrevious()[name]
+	// A deployment may succeed without the new value, as when it leaves out the service that uses it.
+	stillRunsPrevious := u.runs(previous.GetValue()) && !u.runs(value)
+	hasRun := last.GetHasRun() || u.Succeeded.After(last.GetAt().AsTime()) && !stillRunsPrevious
+	previousHasRun := !last.GetRollback() && (previous.GetHasRun() || stillRunsPrevious)
+	replaced := &skepv1.PreviousValue{Value: value, Author: before.GetAuthors()[name], HasRun: hasRun}
+	keepsPrevious := previousHasRun && !hasRun
+	switch {
+	case isRollback, keepsPrevious && after.GetValues()[name] == previous.GetValue():
+		change.Rollback, change.HasRun = true, previousHasRun
+		after.Previous[name] = replaced
+	case keepsPrevious:
+		after.Previous[name] = &skepv1.PreviousValue{Value: previous.GetValue(), Author: previous.GetAuthor(), HasRun: true}
+	default:
+		after.Previous[name] = replaced
+	}
 }

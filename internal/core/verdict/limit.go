@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// DefaultTimeout limits a wait for which a user has set no limit.
+const DefaultTimeout = 5 * time.Minute
+
 // Limit is the default time limit of a wait. It does not count the time in which a service waits for an old task to stop,
 // which that task's grace period bounds.
 type Limit struct {

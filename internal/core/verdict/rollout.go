@@ -19,12 +19,10 @@ func (j *judgment) byRollout() (v Verdict, isFinal bool) {
 	r, next := p.GetRollout(), p.GetNext()
 	j.sawUnfinished = j.sawUnfinished || !rollout.Finished(r)
 	switch phase := r.GetPhase(); {
-	case j.OwnsRollback && r.GetKind() == rollout.AutomaticRollback && !r.GetDismissed():
-		return j.byRollback(r), true
 	case phase > rollout.Succeeded && next.GetKind() == rollout.AutomaticRollback:
 		return j.byRollback(next), true
 	case phase > rollout.Succeeded:
-		v = j.fail("service %s: another update or rollback has replaced this deployment\n`skep history %[1]s` shows it")
+		v = j.fail(deployments.CodeReplaced)
 		v.State = deployments.Replaced
 		return v, true
 	case r.GetPaused():
@@ -32,17 +30,12 @@ func (j *judgment) byRollout() (v Verdict, isFinal bool) {
 	case rollout.HasCanaries(r) && p.GetWanted() > 0:
 		return j.byCanaries(), true
 	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS && p.GetWanted() == 0,
-		phase == rollout.Succeeded && j.Goal == Success && (j.sawUnfinished || next != nil || j.began()):
+		phase == rollout.Succeeded && j.Goal == Success && (j.sawUnfinished || next != nil || j.Begun):
 		return j.finish(true), true
 	case r.GetWaiting() != nil && j.Progress.State == "":
 		j.Progress.State = r.GetWaiting().GetText()
 	}
 	return v, false
-}
-
-// began reports whether the caller's write began the rollout.
-func (j *judgment) began() bool {
-	return j.Begun || j.Changed && j.ServiceVersion != 0 && j.Last.GetRollout().GetServiceVersion() == j.ServiceVersion
 }
 
 // byRollback waits for the end of an automatic rollback, and then reports its cause and its warnings.
@@ -54,10 +47,10 @@ func (j *judgment) byRollback(r *skepv1.Rollout) (v Verdict) {
 		j.Progress.State = "rolling back"
 		return v
 	default:
-		v = j.fail("service %s was rolled back: %s", withCause(rollout.Message(r), r.GetTrigger()))
+		v = j.fail(deployments.CodeRolledBack, withCause(rollout.Message(r), r.GetTrigger()))
 	}
 	for _, text := range j.Last.GetRollbackWarnings() {
-		v.Reason += "\nwarning: " + text
+		v = v.With(deployments.NewFailure(deployments.CodeSettingKept, j.Progress.Name, text))
 	}
 	return v
 }
@@ -73,8 +66,8 @@ func (j *judgment) byPause(r *skepv1.Rollout) Verdict {
 	case c.GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED:
 		text = c.GetDetail()
 	}
-	v := j.fail("service %s: the %s is paused: %s", rollout.Noun(r), withCause(text, r.GetCause()))
-	v.State = state
+	v := j.fail(deployments.CodePaused, rollout.Noun(r), withCause(text, r.GetCause()))
+	v.State, v.Failures[0].NodeOutOfMemory = state, r.GetCause().GetNodeOutOfMemory()
 	return v
 }
 

@@ -33,22 +33,21 @@ type Stall struct {
 
 // byTasks reports why a service cannot get its tasks: they keep failing, are not replaced, or find no node.
 func (j *judgment) byTasks() Verdict {
-	const seeLogs = "service %s: %s\nsee `skep logs %[1]s` and `skep explain %[1]s`"
 	p := j.Last
-	last := j.exits.observe(p, j.began(), j.Verdict.IsReached(), j.now)
+	last := j.exits.observe(p, j.Begun, j.Verdict.IsReached(), j.now)
 	hasFailureAction := rollout.Active(p.GetRollout()) && !p.GetIgnoresFailures() && j.Goal != Replicas
 	switch gaveUp := p.GetGaveUp(); {
 	case hasFailureAction:
 	case gaveUp.GetPermanent():
-		return j.fail("service %s: %s", gaveUp.GetText())
+		return j.failFor(gaveUp, deployments.CodeTaskCannotRun)
 	case last != nil && (j.exits.failures >= failuresAllowed || gaveUp != nil):
-		return j.fail(seeLogs, last.GetText())
+		return j.failFor(last, deployments.CodeTasksFail)
 	case gaveUp != nil && p.GetRollout().GetAbandoned():
-		return j.fail("service %s: %s\n%s", gaveUp.GetText(), rollout.AbandonedText(p.GetServiceName()))
+		return j.failFor(gaveUp, deployments.CodeTaskCannotRun).With(deployments.NewFailure(deployments.CodeJobAbandoned, p.GetServiceName()))
 	case gaveUp != nil:
-		return j.fail("service %s: %s\nits restart policy allows no other attempt: `skep restart %[1]s` makes one", gaveUp.GetText())
+		return j.failFor(gaveUp, deployments.CodeNoRestart)
 	case j.Goal != Completed && j.neverComesUp():
-		return j.fail(seeLogs, j.exits.diagnosis)
+		return j.fail(deployments.CodeTasksFail, j.exits.diagnosis)
 	}
 	if last != nil {
 		j.Progress.State = last.GetText()
@@ -63,7 +62,7 @@ func (j *judgment) byTasks() Verdict {
 	}
 	isDependency := j.Goal == Started || j.Goal == Completed
 	if j.lasted(&j.since.unschedulable, isDependency && p.GetUnschedulable() != "", UnschedulableTimeout) {
-		return j.fail("service %s: %s\n`skep explain %[1]s` says more", p.GetUnschedulable())
+		return j.fail(deployments.CodeUnschedulable, p.GetUnschedulable())
 	}
 	return Verdict{}
 }
@@ -78,7 +77,7 @@ func (j *judgment) neverComesUp() bool {
 // byChoice ends a wait that only a user can end.
 func (j *judgment) byChoice() Verdict {
 	if choice := j.Last.GetNeedsChoice(); j.lasted(&j.since.needsChoice, choice != "", choiceDelay) {
-		return j.fail("service %s: %s\nthe task starts once you have chosen: `skep explain %[1]s` lists the choices", choice)
+		return j.fail(deployments.CodeNeedsChoice, choice)
 	}
 	return Verdict{}
 }
@@ -91,7 +90,7 @@ func (j *judgment) byStall() Verdict {
 		return Verdict{}
 	}
 	if (j.lasted(&j.since.starting, true, s.Limit) || wasStopped) && s.Limit > 0 {
-		return Verdict{State: deployments.Failed, Reason: "it has started, but is not healthy: " + s.Advice, IsStall: true}
+		return j.fail(deployments.CodeStalled, s.Advice)
 	}
 	if wasStopped || j.lasted(&j.since.starting, true, StallTimeout) {
 		j.Progress.State += "; " + s.Advice

@@ -1,15 +1,15 @@
 // Package verdict decides how a wait for services ends. Judge folds the observations of one service into a Watch, and
 // Combine joins the verdicts of several.
 //
-// The package has no state: the caller keeps the watches, and edge/deploy reads the observations. core/health defines
-// those, and core/orch decides about each rollout by itself.
+// The package has no state: the caller keeps the watches. That is core/deployplan for a deployment, and edge/deploy for
+// a command such as `skep scale`. core/health makes the observations, and core/orch decides about each rollout by itself.
 package verdict
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 )
 
@@ -17,14 +17,26 @@ import (
 type Verdict struct {
 	// State is Deployed once the goal is reached, or else Failed, Stopped, Replaced or TimedOut.
 	State deployments.State
-	// Reason says why the goal cannot be reached, with the next step.
-	Reason string
-	// IsStall is set if a dependency has failed only by not becoming healthy within the limit of its Stall.
-	IsStall bool
+	// Failures say why the goal cannot be reached.
+	Failures []*deployments.Failure
+}
+
+// Reason returns the failures as a text, with the next step.
+func (v Verdict) Reason() string { return deployments.Text(v.Failures...) }
+
+// Has reports whether a verdict has a failure with a code.
+func (v Verdict) Has(code deployments.Code) bool {
+	return slices.ContainsFunc(v.Failures, func(f *deployments.Failure) bool { return f.GetCode() == code })
+}
+
+// With returns a verdict with another failure.
+func (v Verdict) With(f *deployments.Failure) Verdict {
+	v.Failures = append(slices.Clip(v.Failures), f)
+	return v
 }
 
 // IsOpen reports whether the wait continues.
-func (v Verdict) IsOpen() bool { return v == Verdict{} }
+func (v Verdict) IsOpen() bool { return v.State == skepv1.DeploymentSummary_STATE_UNSPECIFIED }
 
 // IsReached reports whether the goal is reached.
 func (v Verdict) IsReached() bool { return v.State == deployments.Deployed }
@@ -37,16 +49,12 @@ func (v Verdict) IsMissed() bool { return !v.IsOpen() && !v.IsReached() }
 func Combine(watches []Watch) Verdict {
 	precedence := []deployments.State{deployments.Deployed, Verdict{}.State, deployments.Failed, deployments.Replaced, deployments.Stopped}
 	all := Verdict{State: deployments.Deployed}
-	var reasons []string
 	for _, w := range watches {
 		if slices.Index(precedence, w.Verdict.State) > slices.Index(precedence, all.State) {
-			all = w.Verdict
+			all.State = w.Verdict.State
 		}
-		if w.Verdict.IsMissed() {
-			reasons = append(reasons, w.Verdict.Reason)
-		}
+		all.Failures = append(all.Failures, w.Verdict.Failures...)
 	}
-	all.Reason = strings.Join(reasons, "\n")
 	return all
 }
 
@@ -58,6 +66,5 @@ func TimedOut(watches []Watch) Verdict {
 			missing = append(missing, w.Progress.String())
 		}
 	}
-	const text = "timed out before all services ran: %s\n`skep explain SERVICE` says why"
-	return Verdict{State: deployments.TimedOut, Reason: fmt.Sprintf(text, strings.Join(missing, "; "))}
+	return Verdict{State: deployments.TimedOut}.With(deployments.NewFailure(deployments.CodeTimedOut, "", strings.Join(missing, "; ")))
 }

@@ -1,11 +1,12 @@
 package verdict
 
 import (
-	"fmt"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -27,13 +28,8 @@ const (
 // Subject is what the caller knows about the rollout that it waits for.
 type Subject struct {
 	Goal Goal
-	// Changed is set if the caller gave the service a new spec. Begun is set if that is known to have begun the rollout.
-	// Otherwise ServiceVersion, unless it is zero, is the version that the write was based on.
+	// Changed is set if the caller gave the service a new spec, and Begun if that has begun the rollout.
 	Changed, Begun bool
-	ServiceVersion uint64
-	// OwnsRollback is set if the rollout's ID is unknown, because an earlier leader began it. An automatic rollback that
-	// the wait then finds is that of its rollout.
-	OwnsRollback bool
 	// Stall is nil unless services that do not exist yet wait for this one.
 	Stall *Stall
 }
@@ -54,6 +50,16 @@ type Watch struct {
 	sawUnfinished, sawOutage bool
 	// isStale is set from an outage until the next observation.
 	isStale bool
+}
+
+// Line returns the progress of the service. Only the error that ends the wait quotes the log.
+func (w Watch) Line() string {
+	w.Progress.State = lifecycle.WithoutLog(w.Progress.State)
+	if !w.Verdict.IsMissed() {
+		return w.Progress.String()
+	}
+	first, _, _ := strings.Cut(w.Verdict.Reason(), "\n")
+	return w.Progress.String() + ": " + lifecycle.WithoutLog(first)
 }
 
 // AfterOutage returns a watch after the managers did not respond. They may not know yet what became of the tasks
@@ -149,7 +155,14 @@ func (j *judgment) lasted(since *time.Time, holds bool, d time.Duration) bool {
 	return holds && j.now.Sub(*since) >= d
 }
 
-// fail returns a failure. The first value for the format is the name of the service.
-func (j *judgment) fail(format string, values ...any) Verdict {
-	return Verdict{State: deployments.Failed, Reason: fmt.Sprintf(format, append([]any{j.Progress.Name}, values...)...)}
+// fail returns a failure of the service.
+func (j *judgment) fail(code deployments.Code, arguments ...string) Verdict {
+	return Verdict{State: deployments.Failed}.With(deployments.NewFailure(code, j.Progress.Name, arguments...))
+}
+
+// failFor is fail for the end of a task.
+func (j *judgment) failFor(t *skepv1.TaskFailure, code deployments.Code) Verdict {
+	v := j.fail(code, t.GetText())
+	v.Failures[0].NodeOutOfMemory = t.GetNodeOutOfMemory()
+	return v
 }

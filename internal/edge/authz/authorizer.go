@@ -51,43 +51,66 @@ func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request,
 	if route.Public {
 		return a.admitPublic(r, route)
 	}
-	caller := a.identify(r)
-	c := &call{record: audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: objectOf(r)}}
-	record := &c.record
-	ctx := context.WithValue(context.WithValue(r.Context(), callerKey{}, caller), callKey{}, c)
+	ctx, err := a.begin(r.Context(), a.identify(r), route, objectOf(r))
+	r = r.WithContext(ctx)
+	if err == nil && route.Annotate != nil && CallerOf(ctx).Role != users.NoRole {
+		route.Annotate(r)
+	}
+	if err := a.admit(ctx, route, err); err != nil {
+		return r, nil, err
+	}
+	return r, func(status int, failed error) {
+		var foreign string
+		if view := ViewOf(ctx); view != nil {
+			foreign = view.foreign(r, route, failed)
+		}
+		a.finish(ctx, route, status, failed, foreign)
+	}, nil
+}
+
+// begin returns the context of a call, with its caller, view and audit record. It fails if the caller may do nothing.
+func (a *Authorizer) begin(ctx context.Context, caller Caller, route *httpapi.Route, object string) (context.Context, error) {
+	c := &call{record: audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: object}}
+	ctx = context.WithValue(context.WithValue(ctx, callerKey{}, caller), callKey{}, c)
 	ctx = wire.WithPrincipal(ctx, caller.principal())
 	view, err := a.viewFor(ctx)
-	r = r.WithContext(withView(ctx, view))
-	if err = cmp.Or(caller.refusal, err); err == nil {
-		if route.Annotate != nil && caller.Role != users.NoRole {
-			route.Annotate(r)
-		}
-		record.Reason, err = refusal(caller, view, route, record.Object)
+	return withView(ctx, view), cmp.Or(caller.refusal, err)
+}
+
+// admit fails unless the caller may use a route, and audits the refusal. err is that of begin.
+func (a *Authorizer) admit(ctx context.Context, route *httpapi.Route, err error) error {
+	record := recordOf(ctx)
+	if err == nil {
+		record.Reason, err = refusal(CallerOf(ctx), ViewOf(ctx), route, record.Object)
 	}
 	if err != nil {
 		record.Outcome, record.Status, record.Reason = audit.Refused, httpapi.StatusOf(err), cmp.Or(record.Reason, httpapi.TextOf(err))
 		a.record(*record)
-		return r, nil, err
+		return err
 	}
 	if route.Audit == httpapi.AuditSession {
 		begun := *record
 		begun.Outcome = audit.Begun
 		a.record(begun)
 	}
-	return r, func(status int, failed error) {
-		record.Status, record.Outcome = status, cmp.Or(record.Outcome, outcomeOf(status, failed))
-		switch {
-		case record.Outcome == audit.Refused && failed != nil:
-			record.Reason = cmp.Or(record.Reason, httpapi.TextOf(failed))
-		case view != nil && record.Outcome != audit.Refused:
-			if object := view.foreign(r, route, c.references, failed); object != "" {
-				record.Outcome, record.Reason = audit.Refused, object+" is outside the caller's scope"
-			}
+	return nil
+}
+
+// finish audits an admitted call. foreign describes an object outside the caller's scope that it has named, if any.
+func (a *Authorizer) finish(ctx context.Context, route *httpapi.Route, status int, failed error, foreign string) {
+	record, view := recordOf(ctx), ViewOf(ctx)
+	record.Status, record.Outcome = status, cmp.Or(record.Outcome, outcomeOf(status, failed))
+	switch {
+	case record.Outcome == audit.Refused && failed != nil:
+		record.Reason = cmp.Or(record.Reason, httpapi.TextOf(failed))
+	case view != nil && record.Outcome != audit.Refused:
+		if object := cmp.Or(view.foreignReference(callOf(ctx).references, failed), foreign); object != "" {
+			record.Outcome, record.Reason = audit.Refused, object+" is outside the caller's scope"
 		}
-		if route.Audited() || record.Outcome == audit.Refused {
-			a.record(*record)
-		}
-	}, nil
+	}
+	if route.Audited() || record.Outcome == audit.Refused {
+		a.record(*record)
+	}
 }
 
 // refusal returns the error for a caller who may not call a route, and a short reason if the error's text is not one.

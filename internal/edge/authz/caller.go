@@ -29,10 +29,8 @@ type Caller struct {
 	Task string
 	// Expires is when the user's certificate or link expires.
 	Expires time.Time
-	// ImagesResolved is set if a deployment makes the request, and the manager that received it has prepared its images.
-	ImagesResolved bool
-	// deployment is the ID of the deployment that makes the request for the user, if any.
-	deployment string
+	// Deployment is the ID of the deployment that makes the request for the user, if any.
+	Deployment string
 	// refusal, if not nil, is why all of the caller's requests are denied.
 	refusal error
 }
@@ -41,7 +39,7 @@ type Caller struct {
 func (c Caller) principal() *skepv1.Person {
 	return &skepv1.Person{
 		Who: strings.ToValidUTF8(c.Who, "?"), Role: c.Role.String(), User: c.User, Certificate: c.Certificate, Task: c.Task,
-		Deployment: c.deployment,
+		Deployment: c.Deployment,
 	}
 }
 
@@ -54,9 +52,6 @@ func WithPeer(ctx context.Context, who string) context.Context {
 
 // identify returns the caller of a request. Clients of a local socket or of an unauthenticated listener are admins.
 func (a *Authorizer) identify(r *http.Request) Caller {
-	if c, ok := a.deployerOf(r); ok {
-		return c
-	}
 	if c, ok := a.taskOf(r); ok {
 		return c
 	}

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -24,28 +25,33 @@ type objectRef struct {
 
 // Refers notes an object that the body of a request names. If the request fails with an error that quotes the name, and
 // the object is outside the caller's scope, the audit log says so.
-func Refers(r *http.Request, table model.Table, typed string) {
-	if c := callOf(r); typed != "" {
+func Refers(ctx context.Context, table model.Table, typed string) {
+	if c := callOf(ctx); typed != "" {
 		c.references = append(c.references, objectRef{table, typed})
 	}
 }
 
-// foreign describes an object outside the view that a finished request asked for, or returns "".
-func (v *View) foreign(r *http.Request, route *httpapi.Route, references []objectRef, failed error) string {
-	if failed == nil && route.Method() != http.MethodGet {
-		return ""
-	}
-	if failed != nil {
-		for _, ref := range references {
-			if found := v.hidden(ref.table, ref.typed); found != "" && strings.Contains(failed.Error(), ref.typed) {
+// foreignReference describes an object outside the view that the error of a request quotes, or returns "".
+func (v *View) foreignReference(references []objectRef, failed error) string {
+	for _, ref := range references {
+		if failed != nil && strings.Contains(failed.Error(), ref.typed) {
+			if found := v.hidden(ref.table, ref.typed); found != "" {
 				return found
 			}
 		}
 	}
+	return ""
+}
+
+// foreign describes an object outside the view that the path or the query of a finished request names, or returns "".
+func (v *View) foreign(r *http.Request, route *httpapi.Route, failed error) string {
+	if failed == nil && route.Method() != http.MethodGet {
+		return ""
+	}
 	kind, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(route.Path(), "/skep/v1"), "/"), "/")
 	typed := r.PathValue("id") + r.PathValue("name")
 	if kind == "volumes" && failed != nil { // Skep's routes name the volume in the body
-		typed = cmp.Or(typed, recordOf(r).Object)
+		typed = cmp.Or(typed, recordOf(r.Context()).Object)
 	}
 	if typed != "" && (failed != nil || kind == "stacks") {
 		if found := v.hiddenOfKind(kind, typed); found != "" {

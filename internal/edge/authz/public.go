@@ -68,6 +68,6 @@ func (a *Authorizer) admitPublic(r *http.Request, route *httpapi.Route) (*http.R
 
 // SetCaller names the caller that the handler of a public route has authenticated, for the audit log.
 func SetCaller(r *http.Request, who, role string) {
-	record := recordOf(r)
+	record := recordOf(r.Context())
 	record.Who, record.Role = who, role
 }

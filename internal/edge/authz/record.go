@@ -22,31 +22,31 @@ type call struct {
 
 type callKey struct{}
 
-func callOf(r *http.Request) *call {
-	if c, ok := r.Context().Value(callKey{}).(*call); ok {
+func callOf(ctx context.Context) *call {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		return c
 	}
 	return new(call) // the request came through a tunnel, and the manager audits it
 }
 
-func recordOf(r *http.Request) *audit.Record { return &callOf(r).record }
+func recordOf(ctx context.Context) *audit.Record { return &callOf(ctx).record }
 
 // SetObject sets the object of a request's audit record when the path does not name it.
-func SetObject(r *http.Request, name string) { recordOf(r).Object = name }
+func SetObject(ctx context.Context, name string) { recordOf(ctx).Object = name }
 
 // SetService names the service of the container that a request is about.
-func SetService(r *http.Request, name string) { recordOf(r).Service = name }
+func SetService(ctx context.Context, name string) { recordOf(ctx).Service = name }
 
 // SetChange sets the summary of what a request changes, such as "role: viewer → operator". Auditors read it, so it must
 // not contain a secret, an environment value or the content of a config.
-func SetChange(r *http.Request, summary string) { recordOf(r).Change = summary }
+func SetChange(ctx context.Context, summary string) { recordOf(ctx).Change = summary }
 
 // SetDryRun marks whether a request only previews its change.
-func SetDryRun(r *http.Request, dryRun bool) { recordOf(r).DryRun = dryRun }
+func SetDryRun(ctx context.Context, dryRun bool) { recordOf(ctx).DryRun = dryRun }
 
 // SetRefused records a request as refused although its status does not say so, such as a plan with a rejected step.
-func SetRefused(r *http.Request, reason string) {
-	record := recordOf(r)
+func SetRefused(ctx context.Context, reason string) {
+	record := recordOf(ctx)
 	record.Outcome, record.Reason = audit.Refused, reason
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -55,7 +56,7 @@ func (p *Deployment) build(ctx context.Context) error {
 			continue
 		}
 		if err := p.buildService(ctx, s, imageOf(s)); err != nil {
-			return buildError{fmt.Errorf("services.%s.build: %w", s.Key, err)}
+			return buildError(s, err)
 		}
 		done = append(done, s)
 	}
@@ -65,10 +66,14 @@ func (p *Deployment) build(ctx context.Context) error {
 	errs := make([]error, len(repeats))
 	parallel.ForEach(min(p.o.Concurrency, repeatsAtOnce), repeats, func(i int, s compose.Service) {
 		if err := p.buildImage(ctx, s.Build, imageOf(s), io.Discard); err != nil {
-			errs[i] = buildError{fmt.Errorf("services.%s.build: %w", s.Key, explainBuild(err))}
+			errs[i] = buildError(s, explainBuild(err))
 		}
 	})
 	return cmp.Or(errs...)
+}
+
+func buildError(s compose.Service, err error) error {
+	return WithCode(fmt.Errorf("services.%s.build: %w", s.Key, err), deployments.CodeBuildFailed, s.Spec.Name)
 }
 
 func imageOf(s compose.Service) string { return WithTag(s.Spec.TaskTemplate.ContainerSpec.Image) }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/registry"
-	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -23,7 +22,7 @@ import (
 )
 
 // DefaultTimeout is the default for Options.Timeout.
-const DefaultTimeout = 5 * time.Minute
+const DefaultTimeout = verdict.DefaultTimeout
 
 // Resolve selects when a deployment queries the registry for the digest of an image.
 type Resolve string
@@ -40,8 +39,6 @@ const (
 type Options struct {
 	// Prune removes the services of the stack that are not in the files.
 	Prune bool
-	// TakesRoutes moves the routes of those services once their successors run. Only the leader can do that.
-	TakesRoutes bool
 	// Only are the services to deploy, by their keys or names; empty for all. The others stay as they are.
 	Only []string
 	// Except names services to leave as they are.
@@ -73,25 +70,21 @@ type Options struct {
 	Force bool
 	// SkipBackup makes no backup for the label skep.backup.before-deploy.
 	SkipBackup bool
-	// Reruns names the migrations that Resume runs even if they are unchanged.
-	Reruns []string
 	// Checkout is the root directory of a git job's checkout, in which every file is tracked. It is empty outside the job.
 	Checkout string
 	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.
 	Watched []string
 	// Adopt is set by `skep import --project`.
 	Adopt *Adoption
-	// Waits is set if the caller will call Wait. Prepare then fails if no node has the source of a bind mount.
+	// Waits makes Run wait for the verdict. Prepare then fails if no node has the source of a bind mount.
 	Waits bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout, plus the time that old tasks take to stop.
 	Timeout time.Duration
-	// Message is recorded with the revisions of the deployment, if the leader runs it.
+	// Message is recorded with the revisions of the deployment.
 	Message string
 
 	// Concurrency is the number of independent requests to send at once. Zero means one.
 	Concurrency int
-	// Streams is set if the clients deliver a response while it is written.
-	Streams bool
 	// SendChanges sends only the files of a build that the node lacks, and has the node keep them.
 	SendChanges bool
 
@@ -103,8 +96,6 @@ type Options struct {
 	SummaryID func() string
 	// Submitted, if not nil, is called by Run once the leader has the deployment. No file is read after that.
 	Submitted func()
-	// Deployed, if not nil, is called for each service once it is created, updated, or skipped because it is unchanged.
-	Deployed func(*skepv1.DeploymentService)
 }
 
 // Deployment is one deployment of a stack. Call Prepare, Plan and Run in this order, from one goroutine at a time.
@@ -116,25 +107,9 @@ type Deployment struct {
 	skep   *skepclient.Client
 	o      Options
 	stack  *compose.Stack
-	ids    map[string]string        // service key to id
 	ready  map[string]*readyService // by service key
-	order  []string                 // service keys in the order of deployment
-	// planned is the id of the plan that the user approved, if any.
-	planned string
-	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
-	supersedes bool
-	// leaderDeploys is set if the plan found that the leader can run the deployment.
-	leaderDeploys bool
-	// summaryID is set once the leader has the deployment, and will store its verdict in that summary.
-	summaryID string
-	// awaited holds the results of waiting for services that others depend on.
-	awaited map[awaited]error
-	// waited are the watches of Wait, in the order of deployment.
-	waited []*watch
-	// obsolete are the services that Options.Prune has yet to remove.
-	obsolete []swarm.Service
-	// pruned are the names of those that it has removed.
-	pruned []string
+	// follower is nil until the leader has the deployment.
+	follower *follower
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
 	// buildable are the images that the files can build, including those of the services that are left out.
@@ -148,8 +123,8 @@ type Deployment struct {
 	projectVolumes []*skepv1.ProjectVolume
 	// imported is the record of an imported stack, or nil. importedNext is to replace it, unless it is nil.
 	imported, importedNext *skepv1.ImportedProject
-	// hidesProtected is set if the plan takes data from a protected service.
-	hidesProtected bool
+	// consents are the changes of the plan that need the user's consent.
+	consents []*skepv1.RequiredConsent
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
 	unchangedFiles map[objectKey]string
 	// kept are the objects that were read before the plan, which leaves them as they are.
@@ -172,14 +147,11 @@ func New(docker *client.Client, skep *skepclient.Client, stack *compose.Stack, o
 		o.NewProgress = func() Progress { return func([]string) {} }
 	}
 	stack.Mask.KeepsAdvice = !o.Unattended // viewers see the messages of a git job
-	return &Deployment{docker: docker, skep: skep, o: o, stack: stack, ids: map[string]string{}, awaited: map[awaited]error{}}
+	return &Deployment{docker: docker, skep: skep, o: o, stack: stack}
 }
 
 // Name returns the name of the stack.
 func (p *Deployment) Name() string { return p.stack.Name }
-
-// ServiceIDs returns the ids of the deployed services, by their key in the files.
-func (p *Deployment) ServiceIDs() map[string]string { return p.ids }
 
 // BuildPending reports whether a dry run skipped building images, so that its plan is not exact.
 func (p *Deployment) BuildPending() bool {
@@ -241,43 +213,6 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// Apply creates and updates the objects of the stack from this process, each service once its dependencies are ready.
-// planID is the id of the plan that the user approved, or empty. With one, Apply fails if another client changes a
-// service meanwhile.
-func (p *Deployment) Apply(ctx context.Context, planID string) error {
-	if err := p.checkNeedsNoBackup(ctx); err != nil {
-		return err
-	}
-	p.planned = planID
-	if p.supersedes {
-		if _, err := p.skep.CancelDeployment(ctx, p.stack.Name); err != nil {
-			return fmt.Errorf("cancel the previous deployment: %w", err)
-		}
-	}
-	if err := p.objects(ctx); err != nil {
-		return err
-	}
-	return p.afterNewSecrets(p.drive(ctx))
-}
-
-// drive deploys the services that remain, and prunes the others.
-func (p *Deployment) drive(ctx context.Context) error {
-	omitted, err := p.findObsolete(ctx)
-	if err != nil {
-		return err
-	}
-	if err := p.services(ctx); err != nil {
-		return p.afterPruning(err)
-	}
-	if p.o.Prune { // it may have removed some
-		omitted = p.obsolete
-	}
-	if err := p.handOverRoutes(ctx, omitted); err != nil {
-		return p.afterPruning(err)
-	}
-	return p.pruneAll(ctx)
-}
-
 // objects does all that precedes the deployment of services.
 func (p *Deployment) objects(ctx context.Context) error {
 	if err := p.networks(ctx); err != nil {
@@ -293,48 +228,6 @@ func (p *Deployment) objects(ctx context.Context) error {
 		return err
 	}
 	return p.volumes(ctx)
-}
-
-// Wait waits until the rollouts of all deployed services have succeeded. It returns the leader's verdict if there will be
-// one, and otherwise its own.
-func (p *Deployment) Wait(ctx context.Context) error {
-	p.waited = p.watches()
-	defer p.warnOfTasks()
-	if p.IsJudgedByLeader() {
-		return p.afterNewSecrets(p.awaitSummary(ctx, p.waited))
-	}
-	return p.afterNewSecrets(followWithin(ctx, p.o.Timeout, p.newFeed(), p.waited, p.newProgress()))
-}
-
-// AwaitStart waits until the deployed services have their tasks, without the monitor period.
-func (p *Deployment) AwaitStart(ctx context.Context) error {
-	var list []*watch
-	for _, key := range p.order {
-		list = append(list, p.watch(key, verdict.Started))
-	}
-	return follow(ctx, p.newFeed(), list, p.newProgress())
-}
-
-func (p *Deployment) newFeed() *feed {
-	return &feed{skep: p.skep, concurrency: p.o.Concurrency, canStream: p.o.Streams}
-}
-
-// Rollouts returns the rollouts of the deployed services, by their keys in the files: as Wait last saw them, or as they
-// are now if the deployment has failed before that.
-func (p *Deployment) Rollouts(ctx context.Context) map[string]*skepv1.Rollout {
-	if p.waited == nil {
-		p.waited = p.watches()
-		for _, w := range p.waited {
-			_ = w.poll(ctx, p.skep) // the deployment's own error says more
-		}
-	}
-	out := map[string]*skepv1.Rollout{}
-	for i, w := range p.waited {
-		if w.Last.GetRollout() != nil {
-			out[p.order[i]] = w.Last.GetRollout()
-		}
-	}
-	return out
 }
 
 // report reports a change.

@@ -13,16 +13,14 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/platform/backoff"
-	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 // feed supplies the progress of the services in a wait. It polls first, and then reads a stream. Whenever that ends it
 // polls again, which reports the cause for each service.
 type feed struct {
 	skep *skepclient.Client
-	// concurrency is that of Options. canStream is unset for a client that buffers responses.
-	concurrency int
-	canStream   bool
+	// canStream is unset once a stream has failed for good, or was slow.
+	canStream bool
 	// deadline is that of followWithin; zero for none.
 	deadline time.Time
 
@@ -69,14 +67,11 @@ func (f *feed) next(ctx context.Context, watches []*watch) (readings []reading, 
 // poll reads each service with a request of its own.
 func (f *feed) poll(ctx context.Context, watches []*watch) (readings []reading, longest time.Duration) {
 	f.polled, f.succeeded = time.Now(), true
-	readings, took := make([]reading, len(watches)), make([]time.Duration, len(watches))
-	parallel.ForEach(f.concurrency, watches, func(i int, w *watch) {
+	for _, w := range watches {
 		began := time.Now()
-		readings[i] = w.read(ctx, f.skep)
-		took[i] = time.Since(began)
-	})
-	for i := range readings {
-		f.succeeded, longest = f.succeeded && readings[i].err == nil, max(longest, took[i])
+		r := w.read(ctx, f.skep)
+		readings = append(readings, r)
+		f.succeeded, longest = f.succeeded && r.err == nil, max(longest, time.Since(began))
 	}
 	return readings, longest
 }

@@ -6,169 +6,139 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/moby/moby/client"
+
 	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
-	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// This file is the client's side of a deployment that the leader runs.
-
-// CancelTimeout bounds the requests with which an interrupted client cancels its deployment.
-const CancelTimeout = 10 * time.Second
-
-// Run has the leader deploy the stack, or joins an identical deployment, and reports the progress until all services are
-// deployed. If ctx ends before that, it cancels the deployment, unless it has joined it. planID is as for Apply, which Run
-// calls if the leader cannot run the deployment.
-func (p *Deployment) Run(ctx context.Context, planID string) error {
-	if !p.LeaderDeploys() {
-		return p.Apply(ctx, planID)
+// AwaitSummary shows the progress of a stack's deployment or rollback until the leader has stored its verdict, which
+// includes an automatic rollback. It returns nil for Deployed, and otherwise an error whose StateOf is the verdict.
+func AwaitSummary(ctx context.Context, docker *client.Client, stack, summaryID string, show Progress) error {
+	f := &follower{
+		skep: skepclient.New(docker), stack: stack, summaryID: summaryID,
+		newProgress: func() Progress { return show }, print: func(*skepv1.DeploymentMessage) {},
 	}
-	started, err := p.Submit(ctx, planID)
-	if err != nil {
-		return err
-	}
-	f := &follower{Deployment: p, request: &skepv1.GetDeploymentRequest{Stack: p.stack.Name, Id: started.GetId()}, joined: started.GetJoined()}
-	if p.o.Submitted != nil {
-		p.o.Submitted()
-	}
-	err = f.follow(ctx)
-	switch {
-	case ctx.Err() != nil && f.record.GetEnded() == nil:
-		f.warn(warning.Rollout, f.interrupted(ctx))
-		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
-	case f.record.GetError() != "":
-		// The user sees the failure, so status need not report it.
-		_, _ = p.skep.CancelDeploymentByID(ctx, p.stack.Name, started.GetId())
-	}
-	if p.summaryID = started.GetSummaryId(); f.record.GetError() != "" && p.o.Waits && p.IsJudgedByLeader() {
-		err = p.awaitSummary(ctx, nil) // a rollback may follow
-	}
-	return p.afterNewSecrets(err)
+	return f.follow(ctx, true)
 }
 
-// follower follows the record of a deployment.
+// follower shows what the leader streams about a deployment.
 type follower struct {
-	*Deployment
+	skep             *skepclient.Client
+	stack, summaryID string
+	// timeout is that of the deployment, which the leader enforces. Here it bounds an outage.
+	timeout     time.Duration
+	newProgress func() Progress
+	// print gets each message that is not the progress of a wait.
+	print     func(*skepv1.DeploymentMessage)
+	hasJoined bool
 
-	request *skepv1.GetDeploymentRequest
-	joined  bool
-	record  *skepv1.Deployment // as last seen
-	// shown counts the messages that were shown, and show receives the progress of the last wait among them.
-	shown int
-	show  Progress
+	// record is the deployment as last seen, and rollouts the last progress of its rollouts.
+	record   *skepv1.Deployment
+	rollouts []string
+	// showWait receives the progress in the last message, and showRollouts that of the rollouts. Each is nil once other
+	// output has followed.
+	showWait, showRollouts Progress
 }
 
-// follow returns the outcome of the deployment. It outlasts leader changes, but not an outage longer than the timeout.
-func (f *follower) follow(ctx context.Context) error {
-	if f.o.Streams {
-		watch := func(ctx context.Context) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
-			return f.skep.WatchDeployment(ctx, f.stack.Name, f.request.GetId())
-		}
-		for resp, err := range untilSilent(ctx, watch) {
-			if err == nil { // otherwise polls take over
-				f.observe(resp.GetDeployment())
+// follow returns the error of the deployment once that writes no further service, or else once it has its verdict. It
+// outlasts leader changes, but not an outage longer than the timeout.
+func (f *follower) follow(ctx context.Context, awaitsVerdict bool) error {
+	for contact := time.Now(); ; {
+		for resp, err := range f.watch(ctx) {
+			isLost := err != nil && ctx.Err() == nil && (!mayPass(err) || time.Since(contact) > cmp.Or(f.timeout, DefaultTimeout))
+			if isLost {
+				return fmt.Errorf("follow the deployment of stack %s: %w\n"+
+					"it continues if the swarm has a leader: `skep deployments %[1]s` shows its result", f.stack, err)
+			}
+			if err != nil {
+				break
+			}
+			contact = time.Now()
+			if isDone, err := f.observe(resp, awaitsVerdict); isDone {
+				return err
 			}
 		}
-	}
-	for contact := time.Now(); f.record.GetEnded() == nil; {
-		resp, err := f.skep.Deployment(ctx, f.request)
-		switch {
-		case err == nil:
-			contact, f.request.Version = time.Now(), resp.GetVersion()
-			f.observe(resp.GetDeployment())
-			continue
-		case !mayPass(err):
-			return fmt.Errorf("follow the deployment of stack %s: %w", f.stack.Name, err)
-		case time.Since(contact) > cmp.Or(f.o.Timeout, DefaultTimeout):
-			return fmt.Errorf("follow the deployment of stack %s: %w\nit continues if the swarm has a leader: deploy again to join it",
-				f.stack.Name, err)
-		}
-		if err := backoff.Sleep(ctx, pollInterval); err != nil {
-			return err
+		if backoff.Sleep(ctx, pollInterval) != nil {
+			return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
 		}
 	}
-	if text := f.record.GetError(); text != "" {
-		return errorOf(verdict.Verdict{State: cmp.Or(f.record.GetStopped(), deployments.Failed), Reason: text})
+}
+
+func (f *follower) watch(ctx context.Context) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
+	return untilSilent(ctx, func(ctx context.Context) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
+		return f.skep.WatchSummary(ctx, f.stack, f.summaryID)
+	})
+}
+
+// read returns the current state of the deployment, or nil.
+func (f *follower) read(ctx context.Context) *skepv1.GetDeploymentResponse {
+	for resp := range f.watch(ctx) {
+		return resp
 	}
 	return nil
 }
 
-// observe shows the new messages of a record, and notes the services that it has deployed.
-func (f *follower) observe(record *skepv1.Deployment) {
-	if f.record == nil && f.joined {
-		f.warn(warning.Note, fmt.Sprintf("note: joining the identical deployment that %s has started", record.GetPerson().GetWho()))
+// observe shows what is new in a response. If that ends the wait, it returns the error of the deployment.
+func (f *follower) observe(resp *skepv1.GetDeploymentResponse, awaitsVerdict bool) (isDone bool, err error) {
+	record, summary := resp.GetDeployment(), resp.GetSummary()
+	if f.showRollouts != nil { // their last progress precedes the warnings about them
+		f.showProgress(resp.GetProgress())
 	}
-	messages := record.GetMessages()
-	if last := f.shown - 1; f.show != nil && messages[last].GetText() != f.record.GetMessages()[last].GetText() {
-		f.show([]string{messages[last].GetText()})
-	}
-	for _, m := range messages[f.shown:] {
-		switch f.show = nil; m.GetKind() {
-		case skepv1.DeploymentMessage_KIND_PROGRESS:
-			f.show = f.newProgress()
-			f.show([]string{m.GetText()})
-		case skepv1.DeploymentMessage_KIND_CHANGE:
-			f.report("%s", m.GetText())
-		default:
-			f.warn(warning.Other, m.GetText())
+	f.showMessages(record)
+	if !awaitsVerdict && record.GetEnded() != nil {
+		if record.GetError() == "" {
+			return true, nil
 		}
+		return true, verdictError{cmp.Or(record.GetStopped(), deployments.Failed), record.GetError()}
 	}
-	f.record, f.shown = record, len(messages)
-	f.adopt(record)
+	f.showProgress(resp.GetProgress())
+	if deployments.IsOpen(summary) || summary.GetState() == deployments.Deployed {
+		return !deployments.IsOpen(summary), nil
+	}
+	return true, verdictError{summary.GetState(), deployments.Explain(summary)}
 }
 
-// adopt notes the services that a record marks as deployed.
-func (p *Deployment) adopt(record *skepv1.Deployment) {
-	p.order = nil
-	for _, stored := range slices.SortedStableFunc(slices.Values(record.GetServices()), func(a, b *skepv1.DeploymentService) int {
-		return cmp.Compare(a.GetPosition(), b.GetPosition())
-	}) {
-		i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Name == stored.GetName() })
-		if i < 0 || stored.GetServiceId() == "" {
+func (f *follower) showProgress(lines []string) {
+	if len(lines) == 0 || slices.Equal(lines, f.rollouts) {
+		return
+	}
+	if f.showRollouts == nil {
+		f.showRollouts = f.newProgress()
+	}
+	f.showRollouts(lines)
+	f.rollouts = lines
+}
+
+// showMessages shows what is new in a record. That is nil if later deployments have displaced it.
+func (f *follower) showMessages(record *skepv1.Deployment) {
+	if record == nil {
+		return
+	}
+	if f.record == nil && f.hasJoined {
+		text := fmt.Sprintf("note: joining the identical deployment that %s has started", record.GetPerson().GetWho())
+		f.print(&skepv1.DeploymentMessage{Kind: skepv1.DeploymentMessage_KIND_WARNING, Code: string(warning.Note), Text: text})
+	}
+	shown, messages := f.record.GetMessages(), record.GetMessages()
+	if len(messages) < len(shown) { // the response of a former leader
+		return
+	}
+	if last := len(shown) - 1; f.showWait != nil && messages[last].GetText() != shown[last].GetText() {
+		f.showWait([]string{messages[last].GetText()})
+	}
+	for _, m := range messages[len(shown):] {
+		f.showWait, f.showRollouts = nil, nil
+		if m.GetKind() != skepv1.DeploymentMessage_KIND_PROGRESS {
+			f.print(m)
 			continue
 		}
-		key := p.stack.Services[i].Key
-		p.ids[key], p.order = stored.GetServiceId(), append(p.order, key)
-		ready := p.ready[key]
-		ready.skipped, ready.rollout, ready.began = stored.GetSkipped(), stored.GetRolloutId(), stored.GetBeganRollout()
+		f.showWait = f.newProgress()
+		f.showWait([]string{m.GetText()})
 	}
-}
-
-// interrupted cancels the deployment unless the client has joined it, and says what became of it.
-func (f *follower) interrupted(ctx context.Context) string {
-	if f.joined {
-		return "the deployment continues, because another client has started it"
-	}
-	f.warn(warning.Rollout, "canceling the deployment")
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CancelTimeout)
-	defer cancel()
-	for {
-		_, err := f.skep.CancelDeploymentByID(ctx, f.stack.Name, f.request.GetId())
-		if err == nil {
-			break
-		}
-		if backoff.Sleep(ctx, pollInterval) != nil {
-			return fmt.Sprintf("the deployment was not canceled, and may continue: %s\n"+
-				"to stop it, deploy other files or run `skep rollback %s`, on any manager", oneLine(err.Error()), f.stack.Name)
-		}
-	}
-	if resp, err := f.skep.Deployment(ctx, &skepv1.GetDeploymentRequest{Stack: f.stack.Name, Id: f.request.GetId()}); err == nil {
-		f.observe(resp.GetDeployment())
-	}
-	var left []string
-	for _, s := range f.stack.Services {
-		if f.ids[s.Key] == "" {
-			left = append(left, s.Spec.Name)
-		}
-	}
-	if len(left) == 0 {
-		return "all services were already deployed"
-	}
-	return "the deployment was canceled; not deployed: " + strings.Join(left, ", ")
+	f.record = record
 }

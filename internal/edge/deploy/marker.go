@@ -22,14 +22,6 @@ func markDefaults(ready *readyService) {
 	ready.spec.Labels = labels
 }
 
-// newDefaults returns the value of that label if an existing service has another one, and otherwise nil.
-func newDefaults(have swarm.Service, ready *readyService) *string {
-	if value := ready.spec.Labels[workload.DefaultsLabel]; value != have.Spec.Labels[workload.DefaultsLabel] {
-		return &value
-	}
-	return nil
-}
-
 // Unmarked returns a stored spec as its files had it: without that label, and with an order only if they asked for one.
 func Unmarked(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	a := &api.Annotations{Labels: spec.Labels}

@@ -17,6 +17,9 @@ func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
 	for _, secret := range p.stack.Secrets {
 		secrets = append(secrets, secretspec.Texts(secret.Spec.Data)...)
 	}
+	for _, c := range plan.GetConsents() {
+		c.Text = mask(c.GetText())
+	}
 	for _, step := range plan.GetSteps() {
 		step.Refusal, step.Note = mask(step.GetRefusal()), mask(step.GetNote())
 		warnings := warning.OfStep(step)

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -40,13 +42,12 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 		}
 		for _, w := range warning.OfStep(step) {
 			p.warn(w.Code, w.Text)
-			p.hidesProtected = p.hidesProtected || w.Protected
 		}
 	}
 	return p.checkConsent()
 }
 
-// Plan asks the swarm what the deployment would change. Apply skips the services that the plan finds unchanged.
+// Plan asks the swarm what the deployment would change. The leader skips the services that the plan finds unchanged.
 func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	plan, err := p.skep.Plan(ctx, p.request())
 	if err != nil {
@@ -55,7 +56,6 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	if err := p.checkExternalNetworks(ctx, plan); err != nil {
 		return nil, err
 	}
-	p.supersedes, p.leaderDeploys = plan.GetSupersedes(), plan.GetLeaderDeploys()
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
 		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
 	})
@@ -79,17 +79,21 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 			s.unchanged, s.reason = step.GetUnchanged(), p.stack.Mask.Text(restartReason(step, isBuilt))
 		}
 	}
+	plan.Consents = slices.DeleteFunc(plan.Consents, func(c *skepv1.RequiredConsent) bool { return slices.Contains(p.muted, c.GetText()) })
 	p.maskPlan(plan)
+	p.consents = plan.GetConsents()
 	return plan, nil
 }
 
 // Rejection returns an error that lists the steps that the swarm rejects, or nil. what names the operation.
 func Rejection(what string, plan *skepv1.StackPlan) error {
 	var list []string
+	var first string
 	for _, s := range plan.GetSteps() {
 		if s.GetAction() != specdiff.PlanRefuse {
 			continue
 		}
+		first = cmp.Or(first, s.GetName())
 		text := s.GetRefusal()
 		if part := s.GetKind() + " " + s.GetName(); !strings.HasPrefix(text, part) { // many refusals name it themselves
 			text = part + ": " + text
@@ -107,7 +111,8 @@ func Rejection(what string, plan *skepv1.StackPlan) error {
 			list = append(list, "an admin must also run `"+command+"`")
 		}
 	}
-	return errors.New("the swarm refuses the " + what + ", and nothing was changed\n" + strings.Join(list, "\n"))
+	err := errors.New("the swarm refuses the " + what + ", and nothing was changed\n" + strings.Join(list, "\n"))
+	return WithCode(err, deployments.CodePlanRefused, first)
 }
 
 func (p *Deployment) request() skepclient.PlanRequest {

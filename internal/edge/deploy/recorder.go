@@ -46,8 +46,8 @@ type Record struct {
 // NewRecordID returns a value for Record.ID.
 func NewRecordID() string { return strings.ToLower(rand.Text()) }
 
-// Recorder reports a deployment and its output to the leader in the background. It never fails the deployment, and does
-// nothing in a swarm that keeps no summaries. It is safe for concurrent use.
+// Recorder reports a deployment and its output to the leader in the background. It never fails the deployment.
+// It is safe for concurrent use.
 type Recorder struct {
 	skep    *skepclient.Client
 	record  Record
@@ -181,7 +181,9 @@ func (r *Recorder) Progress(show Progress) Progress {
 
 // Finish sends the rest of the log and the client's outcome, which counts only if the leader has not received the
 // deployment. It returns the summary, or nil if that is unknown.
-func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason string) *skepv1.DeploymentSummary {
+func (r *Recorder) Finish(
+	ctx context.Context, state deployments.State, reason string, failure *deployments.Failure,
+) *skepv1.DeploymentSummary {
 	r.stop()
 	<-r.stopped
 	timeout := reportTimeout
@@ -199,7 +201,7 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 	for !r.isRefused {
 		req := new(skepv1.ReportDeploymentRequest)
 		if r.unsent() <= maxChunkBytes {
-			req.State, req.Error = state, reason
+			req.State, req.Error, req.Failure = state, reason, failure
 		}
 		summary, err := r.report(ctx, req)
 		if err == nil && r.unsent() == 0 && req.GetState() == state {

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -17,9 +16,6 @@ type Routes struct {
 	List []*skepv1.RouteInfo
 	// Faults say what routers do not serve.
 	Faults []string
-	// Refusal joins the faults of services with forward authentication, whose tasks run although no request reaches them.
-	// It fails the deployment.
-	Refusal error
 }
 
 // RoutesOf returns the routes of the services of a stack. If it cannot read them, it returns none.
@@ -39,9 +35,6 @@ func RoutesOf(ctx context.Context, api *skepclient.Client, stack *compose.Stack)
 		service, _, _ := strings.Cut(strings.TrimPrefix(fault, "service "), ":")
 		if labels[service] != nil {
 			d.Faults = append(d.Faults, fault)
-		}
-		if labels[service][routes.AuthLabel] != "" {
-			d.Refusal = errors.Join(d.Refusal, errors.New(fault))
 		}
 	}
 	return d

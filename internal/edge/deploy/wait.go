@@ -17,10 +17,8 @@ import (
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/verdict"
-	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 const (
@@ -126,29 +124,11 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 			case err != nil && w.Progress.Name == "":
 				return err
 			}
-			lines = append(lines, lineOf(w.Watch))
+			lines = append(lines, w.Line())
 		}
 		show(lines)
 		if v := verdict.Combine(judged(watches)); !v.IsOpen() {
 			return errorOf(v)
-		}
-	}
-}
-
-// lineOf returns the progress of a service. Only the error that ends the wait quotes the log.
-func lineOf(w verdict.Watch) string {
-	w.Progress.State = lifecycle.WithoutLog(w.Progress.State)
-	if w.Verdict.IsMissed() {
-		return w.Progress.String() + ": " + lifecycle.WithoutLog(oneLine(w.Verdict.Reason))
-	}
-	return w.Progress.String()
-}
-
-// warnOfTasks reports what Wait has found wrong with the tasks of services that came up.
-func (p *Deployment) warnOfTasks() {
-	for _, w := range p.waited {
-		for _, text := range w.Last.GetWarnings() {
-			p.warn(warning.Rollout, fmt.Sprintf("warning: service %s: %s", w.Progress.Name, text))
 		}
 	}
 }

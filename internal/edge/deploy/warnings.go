@@ -52,7 +52,7 @@ func (p *Deployment) consentQuestion() string {
 		return slices.ContainsFunc(p.warned, func(w warning.Warning) bool { return w.Code == code })
 	}
 	switch {
-	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), p.hidesProtected:
+	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), len(p.consents) > 0:
 		return "Tasks will no longer see what they have written there. Deploy?"
 	case has(warning.VariableReplaced):
 		return "Services will get the stored values of these variables. Deploy?"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/verdict"
 )
 
@@ -26,11 +27,6 @@ func newWatch(serviceID string, g verdict.Goal) *watch {
 	return w
 }
 
-// poll reads the rollout once. An error means that the service cannot reach the goal.
-func (w *watch) poll(ctx context.Context, skep *skepclient.Client) error {
-	return w.evaluate(ctx, w.read(ctx, skep))
-}
-
 func (w *watch) read(ctx context.Context, skep *skepclient.Client) (r reading) {
 	r.progress, r.err = skep.Rollout(ctx, w.request)
 	return r
@@ -47,7 +43,7 @@ func (w *watch) evaluate(ctx context.Context, r reading) error {
 		w.Watch = verdict.AfterOutage(w.Watch)
 		w.Progress.State = oneLine(err.Error())
 	case ctx.Err() == nil || w.Progress == (verdict.Progress{}):
-		w.Verdict = verdict.Verdict{State: StateOf(err), Reason: err.Error()}
+		w.Verdict = verdict.Verdict{State: StateOf(err), Failures: []*deployments.Failure{{Arguments: []string{err.Error()}}}}
 		return err
 	}
 	return nil // if ctx has ended, the caller reports what has not converged

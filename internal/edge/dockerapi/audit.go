@@ -2,6 +2,7 @@ package dockerapi
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"strings"
 
@@ -19,11 +20,11 @@ import (
 // auditChange records how a request changes a spec that refers to no networks.
 func auditChange[M proto.Message](r *http.Request, old, spec M, notes ...string) {
 	summary := redact.ObjectChanges(old, spec, func(id string) string { return id })
-	authz.SetChange(r, strings.Trim(strings.Join(append(notes, summary), "; "), "; "))
+	authz.SetChange(r.Context(), strings.Trim(strings.Join(append(notes, summary), "; "), "; "))
 }
 
 // auditService records how a request changes a service. old is nil for a new one.
-func (a *API) auditService(r *http.Request, old, spec *api.ServiceSpec) {
+func (a *API) auditService(ctx context.Context, old, spec *api.ServiceSpec) {
 	s := store.Empty()
 	if cursor, err := a.manager.Follow(); err == nil {
 		s = cursor.Snapshot()
@@ -32,19 +33,19 @@ func (a *API) auditService(r *http.Request, old, spec *api.ServiceSpec) {
 	if old != nil {
 		old, spec = specdiff.Normal(old), specdiff.Normal(spec)
 	}
-	authz.SetChange(r, cmp.Or(redact.ObjectChanges(old, spec, network), "no settings"))
+	authz.SetChange(ctx, cmp.Or(redact.ObjectChanges(old, spec, network), "no settings"))
 }
 
 // noteReferences lists the objects that a requested service refers to for the audit log.
-func noteReferences(r *http.Request, spec *api.ServiceSpec) {
+func noteReferences(ctx context.Context, spec *api.ServiceSpec) {
 	for _, n := range spec.GetTask().GetNetworks() {
-		authz.Refers(r, model.Networks, n.GetTarget())
+		authz.Refers(ctx, model.Networks, n.GetTarget())
 	}
 	for _, ref := range spec.GetTask().GetContainer().GetSecrets() {
-		authz.Refers(r, model.Secrets, ref.GetSecretName())
+		authz.Refers(ctx, model.Secrets, ref.GetSecretName())
 	}
 	for _, ref := range spec.GetTask().GetContainer().GetConfigs() {
-		authz.Refers(r, model.Configs, ref.GetConfigName())
+		authz.Refers(ctx, model.Configs, ref.GetConfigName())
 	}
 }
 
@@ -55,11 +56,11 @@ func (a *API) annotateElsewhere(route httpapi.Route) func(*http.Request) {
 	}
 	return func(r *http.Request) {
 		if at, ok := a.execs.find(r.PathValue("id")); ok {
-			authz.SetService(r, at.service)
+			authz.SetService(r.Context(), at.service)
 		}
 		if cursor, err := a.manager.Follow(); err == nil && r.PathValue("name") != "" {
 			t, _ := findContainer(cursor.Snapshot(), r.PathValue("name"), true) // the handler reports an ambiguous name
-			authz.SetService(r, t.GetServiceAnnotations().GetName())
+			authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
 		}
 		route.Annotate(r)
 	}

@@ -120,7 +120,7 @@ func (a *API) createClusterVolume(ctx context.Context, c api.ControlClient, w ht
 	if err := httpapi.ReadJSON(w, r, &req); err != nil {
 		return err
 	}
-	authz.SetObject(r, req.Name)
+	authz.SetObject(r.Context(), req.Name)
 	spec, err := convert.StoreVolumeSpec(req)
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func (a *API) updateClusterVolume(ctx context.Context, c api.ControlClient, w ht
 	case req.Spec == nil:
 		return model.Invalidf("volume %s: the update has no Spec", model.NameOf(v))
 	}
-	authz.SetObject(r, model.NameOf(v))
+	authz.SetObject(r.Context(), model.NameOf(v))
 	spec, err := convert.StoreVolumeSpec(volume.CreateRequest{ClusterVolumeSpec: req.Spec})
 	if err != nil {
 		return err
@@ -177,7 +177,7 @@ func (a *API) removeClusterVolume(ctx context.Context, c api.ControlClient, w ht
 	if v == nil {
 		return model.NotFoundError("volume", r.PathValue("name"))
 	}
-	authz.SetObject(r, model.NameOf(v))
+	authz.SetObject(r.Context(), model.NameOf(v))
 	if _, err := c.RemoveVolume(ctx, &api.RemoveVolumeRequest{VolumeId: v.GetId(), Force: httpapi.Bool(r, "force")}); err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func (a *API) elsewhere(route httpapi.Route) httpapi.Handler {
 func (a *API) serveElsewhere(w http.ResponseWriter, r *http.Request, route *httpapi.Route, at place) error {
 	pattern := route.Path()
 	typed := r.PathValue("name")
-	authz.SetObject(r, typed+" on node "+at.node)
+	authz.SetObject(r.Context(), typed+" on node "+at.node)
 	if strings.HasSuffix(pattern, "/attach/ws") {
 		return model.Errorf(model.Unimplemented,
 			"container %s is on node %s: attach there by WebSocket, or from here by POST /containers/%s/attach", typed, at.node, typed)

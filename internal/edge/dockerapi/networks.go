@@ -330,7 +330,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	if err := httpapi.ReadOptionalJSON(w, r, &req); err != nil {
 		return err
 	}
-	authz.SetObject(r, req.Name)
+	authz.SetObject(r.Context(), req.Name)
 	auditChange(r, nil, convert.StoreNetworkSpec(req))
 	switch {
 	case netspec.PredefinedNetwork(req.Name):
@@ -448,7 +448,7 @@ func (a *API) removeNetwork(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, n.Name)
+	authz.SetObject(r.Context(), n.Name)
 	if netspec.PredefinedNetwork(n.Name) || n.Name == gatewayNetwork {
 		return model.Errorf(model.Denied, "%s is a pre-defined network and cannot be removed", n.Name)
 	}

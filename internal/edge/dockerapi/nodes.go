@@ -93,7 +93,7 @@ func removeNode(ctx context.Context, c api.ControlClient, _ http.ResponseWriter,
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, n.GetId()+" "+n.GetDescription().GetHostname())
+	authz.SetObject(r.Context(), n.GetId()+" "+n.GetDescription().GetHostname())
 	_, err = c.RemoveNode(ctx, &api.RemoveNodeRequest{NodeId: n.GetId(), Force: httpapi.Bool(r, "force")})
 	return err
 }

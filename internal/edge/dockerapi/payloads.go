@@ -84,7 +84,7 @@ func createSecret(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err := httpapi.ReadJSON(w, r, &spec); err != nil {
 		return err
 	}
-	authz.SetObject(r, spec.Name)
+	authz.SetObject(r.Context(), spec.Name)
 	if err := checkTemplating(r, spec.Templating); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func updateSecret(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, s.GetSpec().GetAnnotations().GetName())
+	authz.SetObject(r.Context(), s.GetSpec().GetAnnotations().GetName())
 	auditChange(r, s.GetSpec(), convert.StoreSecretSpec(spec))
 	_, err = c.UpdateSecret(ctx, &api.UpdateSecretRequest{SecretId: s.GetId(), SecretVersion: version, Spec: convert.StoreSecretSpec(spec)})
 	return err
@@ -120,7 +120,7 @@ func removeSecret(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, s.GetSpec().GetAnnotations().GetName())
+	authz.SetObject(r.Context(), s.GetSpec().GetAnnotations().GetName())
 	if _, err := c.RemoveSecret(ctx, &api.RemoveSecretRequest{SecretId: s.GetId()}); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func createConfig(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err := httpapi.ReadJSON(w, r, &spec); err != nil {
 		return err
 	}
-	authz.SetObject(r, spec.Name)
+	authz.SetObject(r.Context(), spec.Name)
 	if err := checkTemplating(r, spec.Templating); err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func updateConfig(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, config.GetSpec().GetAnnotations().GetName())
+	authz.SetObject(r.Context(), config.GetSpec().GetAnnotations().GetName())
 	if spec.Data == nil { // the content stays
 		config.GetSpec().Data = nil
 	}
@@ -195,7 +195,7 @@ func removeConfig(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, config.GetSpec().GetAnnotations().GetName())
+	authz.SetObject(r.Context(), config.GetSpec().GetAnnotations().GetName())
 	if _, err := c.RemoveConfig(ctx, &api.RemoveConfigRequest{ConfigId: config.GetId()}); err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (p Prepared) Annotate(err error) error {
 // For a deployment, all but the check has been done by the manager that received it, which may have built the images.
 func (a *Resolver) Prepare(ctx context.Context, old, spec *api.ServiceSpec, r Request) (context.Context, Prepared, error) {
 	ctx, err := a.withImages(ctx, old, spec, r)
-	if err != nil || authz.CallerOf(ctx).ImagesResolved {
+	if err != nil || authz.CallerOf(ctx).Deployment != "" { // its submission has resolved the images
 		return ctx, Prepared{}, err
 	}
 	return ctx, a.prepare(ctx, old, spec, r, true), nil

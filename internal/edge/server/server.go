@@ -63,7 +63,7 @@ type Server struct {
 	certs    *apiCerts
 	name     *publicName
 	// api is what Start serves; nil before.
-	api atomic.Pointer[http.Handler]
+	api atomic.Pointer[API]
 	// started is closed once api is set.
 	started chan struct{}
 }
@@ -101,9 +101,9 @@ func (s *Server) Reload(files TLSFiles) error {
 }
 
 // Start opens the listeners, and serves api on them in group until ctx ends. Browsers open their links through manager.
-func (s *Server) Start(ctx context.Context, group *errgroup.Group, api http.Handler, manager cluster.Manager) error {
+func (s *Server) Start(ctx context.Context, group *errgroup.Group, api *API, manager cluster.Manager) error {
 	s.browsers.manager = manager
-	s.api.Store(&api)
+	s.api.Store(api)
 	close(s.started)
 	handler := s.users.watched(api)
 	forClients := identifying(isAdmitted, handler)

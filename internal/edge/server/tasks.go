@@ -55,7 +55,7 @@ func (t *taskAPI) Connect(call skepv1.TaskAPI_ConnectServer) error {
 	defer done()
 	go func() { cancel(t.watch(ctx, revoked)) }()
 	server := &http.Server{
-		Handler: *api, ReadHeaderTimeout: 10 * time.Second,
+		Handler: api, ReadHeaderTimeout: 10 * time.Second,
 		BaseContext: func(net.Listener) context.Context {
 			// The stream's context has the node's identity and metadata, which the task's calls must not inherit.
 			return authz.WithRevoked(authz.WithTask(context.Background(), task), revoked) //nolint:forbidigo // requests end with their connection

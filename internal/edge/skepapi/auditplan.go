@@ -17,10 +17,10 @@ import (
 func auditBody(r *http.Request, body proto.Message) {
 	m := proto.Clone(body).ProtoReflect()
 	if f := m.Descriptor().Fields().ByName("dry_run"); f != nil {
-		authz.SetDryRun(r, m.Get(f).Bool())
+		authz.SetDryRun(r.Context(), m.Get(f).Bool())
 		m.Clear(f)
 	}
-	authz.SetChange(r, redact.Describe(m.Interface()))
+	authz.SetChange(r.Context(), redact.Describe(m.Interface()))
 }
 
 // auditPlan summarizes a plan in the audit record, with the names of the changed settings, and records its first
@@ -52,8 +52,8 @@ func auditPlan(r *http.Request, intro string, plan *skepv1.StackPlan) {
 			refusal = fmt.Sprintf("the swarm does not accept %s %s", step.GetKind(), step.GetName())
 		}
 	}
-	authz.SetChange(r, strings.Join(parts, "; "))
+	authz.SetChange(r.Context(), strings.Join(parts, "; "))
 	if refusal != "" {
-		authz.SetRefused(r, refusal)
+		authz.SetRefused(r.Context(), refusal)
 	}
 }

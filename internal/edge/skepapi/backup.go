@@ -78,7 +78,7 @@ func (a *API) backupEndpoints() []Endpoint {
 			Summary: "deleted the backups of a removed service",
 			Doc:     "Deletes the backups of a service that was removed.",
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DeleteBackups, func(r *http.Request, req *skepv1.DeleteBackupsRequest) {
-			authz.SetObject(r, req.GetService())
+			authz.SetObject(r.Context(), req.GetService())
 		}),
 		handle(Endpoint{
 			Pattern: "POST /skep/v1/recovery", Role: users.Admin, AnyNode: true, MaxBody: mediumBody,
@@ -94,7 +94,7 @@ func (a *API) backupEndpoints() []Endpoint {
 			Summary: "skipped the restore of",
 			Doc:     "Lets services start without data that the recovery has not restored.",
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.SkipRestore, func(r *http.Request, req *skepv1.SkipRestoreRequest) {
-			authz.SetObject(r, req.GetName())
+			authz.SetObject(r.Context(), req.GetName())
 		}),
 		{
 			Pattern: "POST /skep/v1/restore", Role: users.Admin, AnyNode: true, Consumes: "application/octet-stream",
@@ -156,7 +156,7 @@ func (a *API) storeBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	authz.SetChange(r, file)
+	authz.SetChange(r.Context(), file)
 	return httpapi.WriteJSON(w, http.StatusOK, client.StoredBackup{File: file})
 }
 
@@ -165,7 +165,7 @@ func (a *API) recoverSwarm(r *http.Request, req *skepv1.RecoverRequest) (*skepv1
 		return nil, errNoBackups()
 	}
 	if _, err := backups.ParseLocation(req.GetLocation()); err != nil { // it may have a password
-		authz.SetChange(r, "")
+		authz.SetChange(r.Context(), "")
 	}
 	return a.Backups.Recover(r.Context(), req, authz.CallerOf(r.Context()).User != "")
 }
@@ -189,6 +189,6 @@ func (a *API) restoreBackup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	authz.SetChange(r, "backup of "+restored.CreatedAt.UTC().Format(time.RFC3339)+"; "+strings.Join(restored.Warnings, "; "))
+	authz.SetChange(r.Context(), "backup of "+restored.CreatedAt.UTC().Format(time.RFC3339)+"; "+strings.Join(restored.Warnings, "; "))
 	return httpapi.WriteJSON(w, http.StatusOK, restored)
 }

@@ -36,7 +36,7 @@ func (a *API) diskEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/disks/prune", Role: users.Admin, Query: query, Summary: "freed disk space on",
 			Doc: "Removes the build cache and unneeded images from nodes, and returns their disk usage.",
 		}, func(r *http.Request, _ *noBody) ([]client.NodeDisk, error) {
-			authz.SetObject(r, cmp.Or(strings.Join(r.URL.Query()["node"], ", "), "all nodes"))
+			authz.SetObject(r.Context(), cmp.Or(strings.Join(r.URL.Query()["node"], ", "), "all nodes"))
 			return a.onDisks(r, (*client.Client).PruneDisks)
 		}),
 		handle(Endpoint{
@@ -47,7 +47,7 @@ func (a *API) diskEndpoints() []Endpoint {
 			if len(nodes) == 0 {
 				return nil, model.Errorf(model.Invalid, "name the nodes whose damaged files to remove")
 			}
-			authz.SetObject(r, strings.Join(nodes, ", "))
+			authz.SetObject(r.Context(), strings.Join(nodes, ", "))
 			return a.onDisks(r, (*client.Client).RemoveDamagedFiles)
 		}),
 		forward(a, Endpoint{
@@ -58,7 +58,7 @@ func (a *API) diskEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/disks/auto-prune", Role: users.Admin, Summary: "set the automatic pruning of images",
 			Doc: "Sets whether nodes that are low on space remove unneeded images.",
 		}, skepv1.NewDisksClient, skepv1.DisksClient.SetAutoPrune, func(r *http.Request, req *skepv1.AutoPrune) {
-			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
+			authz.SetObject(r.Context(), map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),
 	}
 }

@@ -14,6 +14,8 @@ func (a *API) formerManagerEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/former-managers/dismiss", Role: users.Admin, Summary: "dismissed the note about removed manager",
 			Doc: "Ends the note about the credentials that a removed manager knew.",
 		}, skepv1.NewFormerManagersClient, skepv1.FormerManagersClient.DismissFormerManager,
-			func(r *http.Request, req *skepv1.DismissFormerManagerRequest) { authz.SetObject(r, req.GetNode()) }),
+			func(r *http.Request, req *skepv1.DismissFormerManagerRequest) {
+				authz.SetObject(r.Context(), req.GetNode())
+			}),
 	}
 }

@@ -33,9 +33,9 @@ func (a *API) gitEndpoints() []Endpoint {
 			Summary: "set the git branch of stack",
 			Doc:     "Connects a stack to a git branch, or changes that connection, and requests a check.",
 		}, skepv1.NewGitClient, skepv1.GitClient.PutGit, func(r *http.Request, req *skepv1.PutGitRequest) {
-			authz.SetObject(r, gitsource.HideUsers(req.GetSource().GetStack())) // the arguments may be swapped
-			if gitsource.Normalize(req.GetSource()) != nil {                    // the URL may have a password
-				authz.SetChange(r, "")
+			authz.SetObject(r.Context(), gitsource.HideUsers(req.GetSource().GetStack())) // the arguments may be swapped
+			if gitsource.Normalize(req.GetSource()) != nil {                              // the URL may have a password
+				authz.SetChange(r.Context(), "")
 				return
 			}
 			public := proto.CloneOf(req)
@@ -62,7 +62,7 @@ func (a *API) gitEndpoints() []Endpoint {
 			Doc:     "Requests a check or a plan of a stack's branch, accepts a held commit, applies the variables, or changes a setting.",
 		}, skepv1.NewGitClient, skepv1.GitClient.ControlGit, func(r *http.Request, req *skepv1.ControlGitRequest) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, describeControl(req))
+			authz.SetChange(r.Context(), describeControl(req))
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/git/{name}/hook", Role: users.Admin,
@@ -70,7 +70,7 @@ func (a *API) gitEndpoints() []Endpoint {
 			Doc:     "Replaces the webhook of a stack by one whose secret has a digest, or removes it, as `skep git hook`.",
 		}, skepv1.NewGitClient, skepv1.GitClient.SetGitHook, func(r *http.Request, req *skepv1.SetGitHookRequest) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, fmt.Sprint("enabled: ", req.GetDigest() != ""))
+			authz.SetChange(r.Context(), fmt.Sprint("enabled: ", req.GetDigest() != ""))
 		}),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/git/{name}/order", Role: users.Operator, Scope: httpapi.Filtered,
@@ -86,7 +86,7 @@ func (a *API) gitEndpoints() []Endpoint {
 			Doc:     "Stores the status of a stack's git job. Only that job may call it.",
 		}, skepv1.NewGitClient, skepv1.GitClient.ReportGit, func(r *http.Request, req *skepv1.ReportGitRequest) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, "state: "+req.GetStatus().GetState().String()) // without the output
+			authz.SetChange(r.Context(), "state: "+req.GetStatus().GetState().String()) // without the output
 		}),
 	}
 }

@@ -57,7 +57,9 @@ func (a *API) historyEndpoints() []Endpoint {
 			Summary: "rolled back service",
 			Doc:     "Rolls a service back to a revision, if its images still exist.",
 			Query: []Param{
-				{"revision", Integer, "The revision; by default the last one that ran, and differs in more than a restart."},
+				{"revision", Integer, "The revision; by default the last release that has worked."},
+				{"accept", Boolean, "With `true`, also return the settings that protect or hold data."},
+				{"keep-replicas", Boolean, "With `true`, services that were scaled keep their number of tasks, as without `revision`."},
 				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
 				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},
 				{"version", Integer, "Fail unless the service still has this version."},
@@ -75,7 +77,9 @@ func (a *API) historyEndpoints() []Endpoint {
 			Summary: "rolled back stack",
 			Doc:     "Rolls a stack back to a revision, if its plan passes and its images still exist.",
 			Query: []Param{
-				{"revision", Integer, "The revision; by default the last one that ran, and differs in more than a restart."},
+				{"revision", Integer, "The revision; by default the last release that has worked."},
+				{"accept", Boolean, "With `true`, also return the settings that protect or hold data."},
+				{"keep-replicas", Boolean, "With `true`, services that were scaled keep their number of tasks, as without `revision`."},
 				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
 				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},
 				{"jobs", Boolean, "With `true`, also restore the jobs and migrations, which runs them."},
@@ -100,11 +104,11 @@ func setPaused(ctx context.Context, leader grpc.ClientConnInterface, r *http.Req
 		return nil, err
 	}
 	if workload.Scheduled(service.GetSpec()) {
-		authz.SetChange(r, "its schedule")
+		authz.SetChange(r.Context(), "its schedule")
 	}
 	req := &skepv1.SetPausedRequest{ServiceId: service.GetId(), Paused: paused, Force: !paused && r.URL.Query().Get("force") == "true"}
 	if req.GetForce() {
-		authz.SetChange(r, "without the availability check")
+		authz.SetChange(r.Context(), "without the availability check")
 	}
 	return skepv1.NewHistoryClient(leader).SetPaused(ctx, req)
 }
@@ -150,7 +154,7 @@ func (a *API) rollBackService(
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
-	authz.SetDryRun(r, dryRun)
+	authz.SetDryRun(r.Context(), dryRun)
 	resp, err := history.ReturnTo(ctx, req)
 	if err != nil {
 		return nil, err
@@ -164,6 +168,7 @@ func (a *API) rollBackService(
 	if err := planRefusal(resp.GetPlan()); err != nil && !refused {
 		return nil, err
 	}
+	req.Options.KeepReplicas = req.GetOptions().GetKeepReplicas() || req.GetNumber() == 0
 	req.Number, req.DryRun = resp.GetNumber(), false
 	return history.ReturnTo(ctx, req)
 }
@@ -180,7 +185,7 @@ func (a *API) rollBackStack(
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
-	authz.SetDryRun(r, dryRun)
+	authz.SetDryRun(r.Context(), dryRun)
 	resp, err := history.ReturnStackTo(ctx, req)
 	if err != nil {
 		return nil, err
@@ -193,12 +198,16 @@ func (a *API) rollBackStack(
 	if err := planRefusal(resp.GetPlan()); err != nil {
 		return nil, err
 	}
+	req.Options.KeepReplicas = req.GetOptions().GetKeepReplicas() || req.GetNumber() == 0
 	req.Number, req.DryRun = resp.GetNumber(), false
 	return history.ReturnStackTo(ctx, req)
 }
 
 func rollbackOptions(r *http.Request) (*skepv1.RollbackOptions, error) {
-	options := &skepv1.RollbackOptions{Secrets: httpapi.Bool(r, "secrets"), Jobs: httpapi.Bool(r, "jobs")}
+	options := &skepv1.RollbackOptions{
+		Secrets: httpapi.Bool(r, "secrets"), Jobs: httpapi.Bool(r, "jobs"), Accept: httpapi.Bool(r, "accept"),
+		KeepReplicas: httpapi.Bool(r, "keep-replicas"),
+	}
 	var millis uint64
 	if err := readNumbers(r, map[string]*uint64{"timeout": &millis}); err != nil || millis == 0 {
 		return options, err

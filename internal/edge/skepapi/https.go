@@ -27,7 +27,7 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Summary: "requested a certificate for",
 			Doc:     "Requests a new certificate for one host or for all, without waiting for it.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewCertificates, func(r *http.Request, req *skepv1.RenewCertificatesRequest) {
-			authz.SetObject(r, cmp.Or(req.GetHost(), "all hosts"))
+			authz.SetObject(r.Context(), cmp.Or(req.GetHost(), "all hosts"))
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/https/account", Role: users.Admin,
@@ -44,7 +44,7 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Summary: "set the name of the web UI to",
 			Doc:     "Replaces the settings with which managers serve the web UI at a name. Without `ui`, they stop.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.ServeUI, func(r *http.Request, req *skepv1.ServeUIRequest) {
-			authz.SetObject(r, cmp.Or(req.GetUi().GetHost(), "none"))
+			authz.SetObject(r.Context(), cmp.Or(req.GetUi().GetHost(), "none"))
 		}),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/https/root", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,

@@ -70,9 +70,9 @@ func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*ske
 	if err != nil {
 		return nil, err
 	}
-	authz.SetObject(r, pattern)
+	authz.SetObject(r.Context(), pattern)
 	keys := redact.Describe(&skepv1.ChangeTrustRequest{Keys: req.GetKeys(), Team: req.GetTeam(), Stack: req.GetStack(), Warn: req.GetWarn()})
-	authz.SetChange(r, strings.TrimSpace(strings.ToLower(req.GetChange().String())+" "+keys))
+	authz.SetChange(r.Context(), strings.TrimSpace(strings.ToLower(req.GetChange().String())+" "+keys))
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (a *API) checkImage(r *http.Request, _ *noBody) (*skepv1.ImageVerdict, erro
 	if image == "" {
 		return nil, model.Invalidf("name an image")
 	}
-	authz.SetObject(r, image)
+	authz.SetObject(r.Context(), image)
 	service := ""
 	if stack := r.URL.Query().Get("stack"); stack != "" {
 		service = stack + "_*"
@@ -112,7 +112,7 @@ func (a *API) checkImage(r *http.Request, _ *noBody) (*skepv1.ImageVerdict, erro
 }
 
 func (a *API) setLogin(r *http.Request, l *skepv1.RegistryLogin) (*skepv1.SetLoginResponse, error) {
-	authz.SetObject(r, l.GetRegistry())
+	authz.SetObject(r.Context(), l.GetRegistry())
 	unchecked, err := httpapi.StrictBool(r, "unchecked")
 	if err != nil {
 		return nil, err

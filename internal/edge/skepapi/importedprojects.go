@@ -24,7 +24,7 @@ func (a *API) importedProjectEndpoints() []Endpoint {
 		}, skepv1.NewImportedProjectsClient, skepv1.ImportedProjectsClient.SetImportedProject,
 			func(r *http.Request, req *skepv1.ImportedProject) {
 				req.Stack = r.PathValue("name")
-				authz.SetChange(r, fmt.Sprintf("%d files, %d env files", len(req.GetFiles()), len(req.GetEnvFiles())))
+				authz.SetChange(r.Context(), fmt.Sprintf("%d files, %d env files", len(req.GetFiles()), len(req.GetEnvFiles())))
 			}),
 	}
 }

@@ -27,12 +27,12 @@ func (a *API) importEndpoints() []Endpoint {
 		Pattern: "POST /skep/v1/imports/volumes", Role: users.Admin, AnyNode: true, Summary: "took a step in the import of volume",
 		Doc: "Takes a step in moving a volume between this node and a Docker Engine on the same host.",
 	}, func(r *http.Request, req *client.VolumeImport) (*client.VolumeImportResult, error) {
-		authz.SetObject(r, req.Volume)
+		authz.SetObject(r.Context(), req.Volume)
 		change := string(req.Action) + ", with volume " + req.DockerVolume + " in " + req.DockerRoot
 		if req.Replace {
 			change += ", replacing"
 		}
-		authz.SetChange(r, change)
+		authz.SetChange(r.Context(), change)
 		if a.Importer == nil {
 			return nil, model.Errorf(model.Unimplemented, "this node cannot import volumes")
 		}
@@ -51,12 +51,12 @@ func (a *API) importEndpoints() []Endpoint {
 
 func (a *API) importVolumeArchive(w http.ResponseWriter, r *http.Request) (err error) {
 	req := client.VolumeArchive{Volume: r.URL.Query().Get("volume"), Labels: map[string]string{}}
-	authz.SetObject(r, req.Volume)
+	authz.SetObject(r.Context(), req.Volume)
 	if req.Replace, err = httpapi.StrictBool(r, "replace"); err != nil {
 		return err
 	}
 	if req.Replace {
-		authz.SetChange(r, "replacing")
+		authz.SetChange(r.Context(), "replacing")
 	}
 	for _, label := range r.URL.Query()["label"] {
 		key, value, _ := strings.Cut(label, "=")

@@ -44,7 +44,7 @@ func (a *API) networkEndpoints() []Endpoint {
 			Summary: "changed network policies",
 			Doc:     "Closes and opens networks, and changes egress rules. An operator may only close networks by name.",
 		}, skepv1.NewNetPoliciesClient, skepv1.NetPoliciesClient.ChangeNetPolicies, func(r *http.Request, req *skepv1.ChangeNetPoliciesRequest) {
-			authz.SetObject(r, strings.Join(slices.Concat(req.GetClose(), req.GetOpen()), ","))
+			authz.SetObject(r.Context(), strings.Join(slices.Concat(req.GetClose(), req.GetOpen()), ","))
 		}),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/networks/reach", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
@@ -101,7 +101,7 @@ func (a *API) setFirewall(r *http.Request, req *client.FirewallRequest) (*client
 	if req.Allow == nil {
 		return nil, model.Invalidf(`the request body must be {"allow": true} or {"allow": false}`)
 	}
-	authz.SetChange(r, fmt.Sprintf("allow: %t", *req.Allow))
+	authz.SetChange(r.Context(), fmt.Sprintf("allow: %t", *req.Allow))
 	if a.Firewall == nil {
 		return nil, model.Errorf(model.Unimplemented, "this node has no networks, so no firewall affects them")
 	}

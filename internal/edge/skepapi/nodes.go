@@ -51,7 +51,7 @@ func (a *API) nodeEndpoints() []Endpoint {
 			Summary: "changed the peer unlock setting",
 			Doc:     "Sets whether running managers unlock restarted ones.",
 		}, skepv1.NewUnlockClient, skepv1.UnlockClient.Configure, func(r *http.Request, req *skepv1.ConfigureUnlockRequest) {
-			authz.SetChange(r, fmt.Sprintf("on: %t", req.GetOn()))
+			authz.SetChange(r.Context(), fmt.Sprintf("on: %t", req.GetOn()))
 		}),
 		handle(Endpoint{
 			Pattern: "POST /skep/v1/find-manager", Role: users.Admin, AnyNode: true,
@@ -85,7 +85,7 @@ func (a *API) planNode(r *http.Request, spec *swarm.NodeSpec) ([]client.NodeMove
 }
 
 func (a *API) findManager(r *http.Request, req *client.FindManagerRequest) (*client.FoundManager, error) {
-	authz.SetObject(r, req.Addr)
+	authz.SetObject(r.Context(), req.Addr)
 	id, err := a.Membership.FindManager(r.Context(), httpapi.TrimPasted(req.Addr))
 	return &client.FoundManager{NodeID: id}, err
 }

@@ -40,8 +40,8 @@ func (a *API) planEndpoints() []Endpoint {
 func (a *API) plan(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.PlanRequest,
 ) (*skepv1.StackPlan, error) {
-	authz.SetObject(r, body.Stack)
-	authz.SetDryRun(r, true)
+	authz.SetObject(r.Context(), body.Stack)
+	authz.SetDryRun(r.Context(), true)
 	warnings := map[string][]string{}
 	req, err := a.planRequest(ctx, api.NewControlClient(leader), r, body, warnings)
 	if err != nil {
@@ -113,7 +113,6 @@ func (a *API) planRequest(
 	return req, nil
 }
 
-// refresh does for an unchanged service what an update does on the side.
 func (a *API) refresh(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.RefreshRequest,
 ) (*swarm.ServiceUpdateResponse, error) {
@@ -121,22 +120,29 @@ func (a *API) refresh(
 	if err != nil {
 		return nil, err
 	}
-	if body.RegistryAuth != "" {
-		if _, err := authconfig.Decode(body.RegistryAuth); err != nil {
-			return nil, model.Wrap(model.Invalid, err, "read RegistryAuth")
-		}
-		req := &skepv1.SetServiceLoginRequest{ServiceId: service.GetId(), RegistryAuth: body.RegistryAuth}
-		if _, err := skepv1.NewRegistriesClient(leader).SetServiceLogin(ctx, req); err != nil {
-			return nil, err
-		}
-	}
-	if body.Defaults != nil {
-		req := &skepv1.SetServiceDefaultsRequest{ServiceId: service.GetId(), Value: *body.Defaults}
-		if _, err := skepv1.NewReleaseDefaultsClient(leader).SetServiceDefaults(ctx, req); err != nil {
-			return nil, err
-		}
+	if err := RefreshService(ctx, leader, service.GetId(), *body); err != nil {
+		return nil, err
 	}
 	return &swarm.ServiceUpdateResponse{Warnings: a.Images.Refresh(ctx, service.GetSpec())}, nil
+}
+
+// RefreshService stores the credentials and the defaults of a service, which an update does on the side.
+func RefreshService(ctx context.Context, leader grpc.ClientConnInterface, id string, change client.RefreshRequest) error {
+	if change.RegistryAuth != "" {
+		if _, err := authconfig.Decode(change.RegistryAuth); err != nil {
+			return model.Wrap(model.Invalid, err, "read RegistryAuth")
+		}
+		req := &skepv1.SetServiceLoginRequest{ServiceId: id, RegistryAuth: change.RegistryAuth}
+		if _, err := skepv1.NewRegistriesClient(leader).SetServiceLogin(ctx, req); err != nil {
+			return err
+		}
+	}
+	if change.Defaults == nil {
+		return nil
+	}
+	req := &skepv1.SetServiceDefaultsRequest{ServiceId: id, Value: *change.Defaults}
+	_, err := skepv1.NewReleaseDefaultsClient(leader).SetServiceDefaults(ctx, req)
+	return err
 }
 
 // serviceOf returns the service that the path of a request names, and makes it the object of the audit record.
@@ -145,6 +151,6 @@ func serviceOf(ctx context.Context, leader grpc.ClientConnInterface, r *http.Req
 	if err != nil {
 		return nil, err
 	}
-	authz.SetObject(r, model.NameOf(service))
+	authz.SetObject(r.Context(), model.NameOf(service))
 	return service, nil
 }

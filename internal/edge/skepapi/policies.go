@@ -56,7 +56,7 @@ func (a *API) policyEndpoints() []Endpoint {
 			Summary: "set the limits of stack",
 			Doc:     "Changes the resource quota of a stack, or with `dry_run` reports what it would reject.",
 		}, skepv1.NewLimitsClient, skepv1.LimitsClient.SetLimit, func(r *http.Request, req *skepv1.SetLimitRequest) {
-			authz.SetObject(r, req.GetStack())
+			authz.SetObject(r.Context(), req.GetStack())
 		}),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/limits/{name}", Role: users.Admin,

@@ -45,7 +45,7 @@ func (a *API) projectVolumeEndpoints() []Endpoint {
 			Doc:     "Stores those digests. `skep deploy` calls it.",
 		}, skepv1.NewProjectVolumesClient, skepv1.ProjectVolumesClient.SetProjectVolumes, func(r *http.Request, req *skepv1.ProjectVolumeList) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, fmt.Sprintf("%d volumes", len(req.GetVolumes())))
+			authz.SetChange(r.Context(), fmt.Sprintf("%d volumes", len(req.GetVolumes())))
 		}),
 		// An operator can mount the volume in a service, so its digests reveal nothing new.
 		handle(Endpoint{
@@ -57,7 +57,7 @@ func (a *API) projectVolumeEndpoints() []Endpoint {
 }
 
 func (a *API) listVolumeFiles(r *http.Request, options *client.ListingOptions) (*skepv1.VolumeListing, error) {
-	authz.SetDryRun(r, true)
+	authz.SetDryRun(r.Context(), true)
 	p, n, err := a.volumePath(r)
 	if err == nil {
 		err = a.checkProjectVolume(r.Context(), p.Volume)

@@ -42,7 +42,7 @@ func explainRoute(ctx context.Context, leader grpc.ClientConnInterface, r *http.
 func changeGrants(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.ChangeGrantsRequest,
 ) (*skepv1.PolicyPlan, error) {
-	authz.SetObject(r, strings.Join(req.GetHosts(), ", "))
+	authz.SetObject(r.Context(), strings.Join(req.GetHosts(), ", "))
 	plan, err := skepv1.NewSwarmPoliciesClient(leader).ChangeGrants(ctx, req)
 	if err != nil {
 		return nil, err

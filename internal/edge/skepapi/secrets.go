@@ -59,7 +59,7 @@ func rollBackSecret(
 func planRotation(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.RotationRequest,
 ) (*skepv1.StackPlan, error) {
-	authz.SetDryRun(r, true)
+	authz.SetDryRun(r.Context(), true)
 	id, err := secretOf(ctx, leader, r)
 	if err != nil {
 		return nil, err
@@ -74,6 +74,6 @@ func secretOf(ctx context.Context, leader grpc.ClientConnInterface, r *http.Requ
 	if err != nil {
 		return "", err
 	}
-	authz.SetObject(r, model.NameOf(secret))
+	authz.SetObject(r.Context(), model.NameOf(secret))
 	return secret.GetId(), nil
 }

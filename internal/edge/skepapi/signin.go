@@ -34,7 +34,7 @@ func (a *API) signInEndpoints() []Endpoint {
 			Summary: "added identity provider",
 			Doc:     "Adds or replaces an OpenID Connect provider. With has_secret and no client_secret, the same client keeps its secret.",
 		}, skepv1.NewPeopleClient, skepv1.PeopleClient.AddProvider, func(r *http.Request, req *skepv1.AddProviderRequest) {
-			authz.SetObject(r, req.GetProvider().GetName())
+			authz.SetObject(r.Context(), req.GetProvider().GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/sso/{name}", Role: users.Admin,
@@ -64,8 +64,8 @@ func withReadTimeout(e Endpoint) Endpoint {
 func (a *API) signIn(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.SignInRequest,
 ) (*skepv1.SignInResponse, error) {
-	authz.SetObject(r, req.GetUser())
-	authz.SetChange(r, "") // instead of text that an anonymous caller chose
+	authz.SetObject(r.Context(), req.GetUser())
+	authz.SetChange(r.Context(), "") // instead of text that an anonymous caller chose
 	resp, err := skepv1.NewPeopleClient(leader).SignIn(ctx, req)
 	if err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ func (a *API) teamEndpoints() []Endpoint {
 			Doc:     "Previews the effect of `POST /skep/v1/policy`.",
 		}, func(r *http.Request, req *skepv1.ApplyPolicyRequest) (*skepv1.PolicyPlan, error) {
 			req.DryRun = true
-			authz.SetDryRun(r, true)
+			authz.SetDryRun(r.Context(), true)
 			return a.applyPolicy(r, req)
 		}),
 	}
@@ -83,7 +83,7 @@ func (a *API) listTeams(
 func changeTeam(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.ChangeTeamRequest,
 ) (*skepv1.PolicyPlan, error) {
-	authz.SetObject(r, req.GetTeam().GetName())
+	authz.SetObject(r.Context(), req.GetTeam().GetName())
 	plan, err := skepv1.NewSwarmPoliciesClient(leader).ChangeTeam(ctx, req)
 	if err != nil {
 		return nil, err
@@ -147,5 +147,5 @@ func recordPlan(r *http.Request, plan *skepv1.PolicyPlan) {
 	for _, c := range plan.GetChanges() {
 		texts = append(texts, swarmpolicy.ChangeText(c))
 	}
-	authz.SetChange(r, cmp.Or(strings.Join(texts, " | "), "nothing"))
+	authz.SetChange(r.Context(), cmp.Or(strings.Join(texts, " | "), "nothing"))
 }

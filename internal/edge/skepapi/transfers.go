@@ -15,7 +15,7 @@ const nodeTimeout = 3 * time.Minute
 
 func (a *API) transferEndpoints() []Endpoint {
 	client := skepv1.NewTransfersClient
-	auditVolume := func(r *http.Request, req *skepv1.VolumeSelector) { authz.SetObject(r, req.GetName()) }
+	auditVolume := func(r *http.Request, req *skepv1.VolumeSelector) { authz.SetObject(r.Context(), req.GetName()) }
 	return []Endpoint{
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/volumes/nodes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Timeout: nodeTimeout,
@@ -28,7 +28,7 @@ func (a *API) transferEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/move", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "moved volume", Doc: "Starts to move a volume to another node.",
-		}, client, skepv1.TransfersClient.MoveVolume, func(r *http.Request, req *skepv1.MoveVolumeRequest) { authz.SetObject(r, req.GetName()) }),
+		}, client, skepv1.TransfersClient.MoveVolume, func(r *http.Request, req *skepv1.MoveVolumeRequest) { authz.SetObject(r.Context(), req.GetName()) }),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/revert", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "reverted volume", Doc: "Starts to return to the copy that the last move or restore replaced.",
@@ -37,7 +37,7 @@ func (a *API) transferEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/failover", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "failed over volume", Doc: "Starts to replace the volumes of a lost node with their standby copy.",
 		}, client, skepv1.TransfersClient.FailOverVolume, func(r *http.Request, req *skepv1.FailOverVolumeRequest) {
-			authz.SetObject(r, req.GetName())
+			authz.SetObject(r.Context(), req.GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/standby/recover", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
@@ -55,9 +55,11 @@ func (a *API) transferEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/remove", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "removed volume", Doc: "Deletes a local volume on all nodes, and keeps its backups.",
 		}, client, skepv1.TransfersClient.RemoveVolume, func(r *http.Request, req *skepv1.RemoveVolumeRequest) {
-			authz.SetObject(r, req.GetName())
+			authz.SetObject(r.Context(), req.GetName())
 		}),
 	}
 }
 
-func auditKept(r *http.Request, req *skepv1.KeptStandbySelector) { authz.SetObject(r, req.GetName()) }
+func auditKept(r *http.Request, req *skepv1.KeptStandbySelector) {
+	authz.SetObject(r.Context(), req.GetName())
+}

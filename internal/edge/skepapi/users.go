@@ -109,7 +109,7 @@ func whoami(r *http.Request, _ *noBody) (*skepv1.WhoAmI, error) {
 func (a *API) addUser(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.AddUserRequest,
 ) (*skepv1.UserCertificateResponse, error) {
-	authz.SetObject(r, req.GetName())
+	authz.SetObject(r.Context(), req.GetName())
 	return a.certify(ctx, r, req.GetRole(), req.GetCertificate(), func() (*skepv1.UserCertificateResponse, error) {
 		return skepv1.NewPeopleClient(leader).AddUser(ctx, req)
 	})

@@ -22,7 +22,7 @@ func (a *API) variableEndpoints() []Endpoint {
 			},
 		}, skepv1.NewVariablesClient, skepv1.VariablesClient.ListVariables, func(r *http.Request, req *skepv1.ListVariablesRequest) {
 			req.Stack, req.ForDeployment = r.URL.Query().Get("stack"), httpapi.Bool(r, "deployment")
-			authz.SetObject(r, cmp.Or(req.GetStack(), "all stacks"))
+			authz.SetObject(r.Context(), cmp.Or(req.GetStack(), "all stacks"))
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
@@ -34,7 +34,7 @@ func (a *API) variableEndpoints() []Endpoint {
 			if n := len(req.GetRestore()); n > 0 {
 				change += fmt.Sprintf(", %d restored", n)
 			}
-			authz.SetChange(r, change)
+			authz.SetChange(r.Context(), change)
 		}),
 	}
 }

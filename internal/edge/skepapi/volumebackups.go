@@ -24,7 +24,7 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 		if err := dump.readBody(w, r, req); err != nil {
 			return err
 		}
-		authz.SetObject(r, req.GetName())
+		authz.SetObject(r.Context(), req.GetName())
 		return a.sendDump(w, r, req)
 	}
 	return []Endpoint{
@@ -36,13 +36,13 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/targets", Role: users.Admin, Timeout: nodeTimeout,
 			Summary: "added backup target", Doc: "Checks a backup target from the nodes, and stores it.",
 		}, client, skepv1.VolumeBackupsClient.AddBackupTarget, func(r *http.Request, req *skepv1.AddBackupTargetRequest) {
-			authz.SetObject(r, req.GetTarget().GetName())
+			authz.SetObject(r.Context(), req.GetTarget().GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/targets/move", Role: users.Admin, Timeout: nodeTimeout,
 			Summary: "moved backup target", Doc: "Gives a backup target another location and recovery key. Its backups are not copied.",
 		}, client, skepv1.VolumeBackupsClient.MoveBackupTarget, func(r *http.Request, req *skepv1.AddBackupTargetRequest) {
-			authz.SetObject(r, req.GetTarget().GetName())
+			authz.SetObject(r.Context(), req.GetTarget().GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/volumes/targets/{name}", Role: users.Admin,
@@ -65,13 +65,13 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/backup", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "requested a backup or test of volume", Doc: "Asks for a backup or a restore test.",
 		}, client, skepv1.VolumeBackupsClient.RequestBackup, func(r *http.Request, req *skepv1.RequestBackupRequest) {
-			authz.SetObject(r, req.GetName())
+			authz.SetObject(r.Context(), req.GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/backup/cancel", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled a backup or test of volume", Doc: "Ends a backup or a restore test that is in progress or was requested.",
 		}, client, skepv1.VolumeBackupsClient.CancelBackup, func(r *http.Request, req *skepv1.CancelBackupRequest) {
-			authz.SetObject(r, req.GetName())
+			authz.SetObject(r.Context(), req.GetName())
 		}),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/volumes/backups", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Timeout: nodeTimeout,
@@ -87,7 +87,7 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/restore", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "restored volume", Doc: "Starts to restore a backup.",
 		}, client, skepv1.VolumeBackupsClient.RestoreVolume, func(r *http.Request, req *skepv1.RestoreVolumeRequest) {
-			authz.SetObject(r, req.GetBackup().GetName())
+			authz.SetObject(r.Context(), req.GetBackup().GetName())
 		}),
 		dump,
 	}

@@ -50,8 +50,8 @@ func (a *API) volumeFileEndpoints() []Endpoint {
 func (a *API) volumePath(r *http.Request) (p client.VolumePath, n *api.Node, _ error) {
 	query := r.URL.Query()
 	p = client.VolumePath{Volume: query.Get("volume"), Path: query.Get("path")}
-	authz.SetObject(r, p.Volume)
-	authz.SetChange(r, "path "+p.Path)
+	authz.SetObject(r.Context(), p.Volume)
+	authz.SetChange(r.Context(), "path "+p.Path)
 	if err := volumes.CheckName(p.Volume); err != nil {
 		return p, nil, err
 	}
@@ -76,7 +76,7 @@ func (a *API) volumePath(r *http.Request) (p client.VolumePath, n *api.Node, _ e
 		n, err = volumes.NodeWithFiles(s, p.Volume)
 	}
 	if err == nil {
-		authz.SetChange(r, "path "+p.Path+" on node "+model.NodeName(n))
+		authz.SetChange(r.Context(), "path "+p.Path+" on node "+model.NodeName(n))
 	}
 	return p, n, err
 }

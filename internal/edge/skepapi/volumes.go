@@ -44,16 +44,18 @@ func (a *API) volumeEndpoints() []Endpoint {
 			Summary: "set the protection of volumes",
 			Doc:     "Sets whether services wait for their data by default.",
 		}, skepv1.NewVolumesClient, skepv1.VolumesClient.SetVolumeProtection, func(r *http.Request, req *skepv1.SetVolumeProtectionRequest) {
-			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
+			authz.SetObject(r.Context(), map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/host-paths/find", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
 			Summary: "looked for paths on the nodes",
 			Doc:     "Says which nodes have the sources of some bind mounts. The caller must be allowed to mount them.",
 		}, skepv1.NewHostPathsClient, skepv1.HostPathsClient.FindHostPaths, func(r *http.Request, _ *skepv1.FindHostPathsRequest) {
-			authz.SetDryRun(r, true)
+			authz.SetDryRun(r.Context(), true)
 		}),
 	}
 }
 
-func auditSlots(r *http.Request, slots *skepv1.SlotSelector) { authz.SetObject(r, slots.GetService()) }
+func auditSlots(r *http.Request, slots *skepv1.SlotSelector) {
+	authz.SetObject(r.Context(), slots.GetService())
+}

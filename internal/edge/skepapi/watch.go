@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -108,23 +109,49 @@ func (a *API) watchDeploymentEndpoint() Endpoint {
 }
 
 func (a *API) watchDeployment(w http.ResponseWriter, r *http.Request) error {
+	return a.streamDeployment(w, r, &skepv1.GetDeploymentRequest{Stack: r.PathValue("name"), Id: r.PathValue("id")})
+}
+
+func (a *API) watchSummaryEndpoint() Endpoint {
+	return Endpoint{
+		Pattern: "GET /skep/v1/stacks/{name}/summaries/{id}/watch", Role: users.Operator, Scope: httpapi.Filtered,
+		Doc: "Streams a summary with its deployment and the progress of its rollouts until it has its verdict, with a line for each " +
+			"change and at least every five seconds.",
+		Produces: "application/x-ndjson", Response: reflect.TypeFor[*skepv1.GetDeploymentResponse](), Handler: a.watchSummary,
+	}
+}
+
+func (a *API) watchSummary(w http.ResponseWriter, r *http.Request) error {
+	return a.streamDeployment(w, r, &skepv1.GetDeploymentRequest{Stack: r.PathValue("name"), SummaryId: r.PathValue("id")})
+}
+
+// streamDeployment writes the responses to a request until its deployment has ended, or its summary if it names one.
+func (a *API) streamDeployment(w http.ResponseWriter, r *http.Request, req *skepv1.GetDeploymentRequest) error {
 	leader, err := a.Manager.Conn()
 	if err != nil {
 		return err
 	}
-	req := &skepv1.GetDeploymentRequest{Stack: r.PathValue("name"), Id: r.PathValue("id")}
 	return httpapi.Download(w, "application/x-ndjson", func(out io.Writer) error {
 		for {
+			next := time.Now().Add(minWatchInterval)
 			ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 			resp, err := skepv1.NewDeploymentsClient(leader).GetDeployment(ctx, req)
 			cancel()
+			if r.Context().Err() != nil {
+				return nil //nolint:nilerr // the client has seen enough
+			}
 			if err == nil {
 				err = writeLine(out, resp)
 			}
-			if err != nil || resp.GetDeployment().GetEnded() != nil {
+			hasEnded := resp.GetDeployment().GetEnded() != nil
+			if req.GetSummaryId() != "" {
+				hasEnded = !deployments.IsOpen(resp.GetSummary())
+			}
+			if err != nil || hasEnded {
 				return err
 			}
 			req.Version = resp.GetVersion()
+			_ = backoff.Sleep(r.Context(), time.Until(next)) // the context is checked above
 		}
 	})
 }

@@ -104,17 +104,9 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 			step.Note = "the file cannot define it, so it is neither updated nor removed"
 		}
 	}
-	waits := len(dependencyNotes(loaded)) > 0
-	apply := func(ctx context.Context) (_ string, err error) {
-		if !waits {
-			ctx = context.WithoutCancel(ctx) // it takes moments, and closing the page must not leave half a stack
-		}
-		if d.LeaderDeploys() || waits {
-			err = c.submit(ctx, d, answer.GetId())
-		} else {
-			err = d.Apply(ctx, answer.GetId())
-		}
-		if err != nil {
+	apply := func(ctx context.Context) (string, error) {
+		// It takes moments, and closing the page must not leave the objects of a stack without its services.
+		if err := c.submit(context.WithoutCancel(ctx), d, answer.GetId()); err != nil {
 			return "", loaded.Mask.Error(fmt.Errorf("%w\n%s", err, strings.TrimSpace(log.String())))
 		}
 		return "", nil

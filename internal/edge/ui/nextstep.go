@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollback"
@@ -112,7 +111,7 @@ func (s situation) advisedReturn() (step span, exists bool) {
 // isBrokenByDeployment reports whether services still fail with what a failed deployment has given them.
 func (s situation) isBrokenByDeployment() bool {
 	at := slices.IndexFunc(s.deployments, func(d *skepv1.DeploymentSummary) bool { return d.GetRevision() != 0 })
-	if at < 0 || lifecycle.NodeRanOutOfMemory(s.git.GetStatus().GetError()) {
+	if at < 0 || s.deployments[at].GetFailure().GetNodeOutOfMemory() {
 		return false
 	}
 	d := s.deployments[at]

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"maps"
 	"net/url"
 	"reflect"
 	"slices"
@@ -9,8 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -36,14 +37,14 @@ func fileBacksUpFirst(stack *compose.Stack) bool {
 	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return backups.AsksBeforeDeploy(s.Spec.Labels) })
 }
 
-// undoneMigrations returns the migrations that a restore has undone, and that an edit leaves as they are. They still have
-// the version that damaged the data, and must not run again.
+// undoneMigrations returns the migrations that are due to run again, and that an edit leaves as they are. They may have the
+// version that damaged the data, and an edit deploys no new code.
 func (c *caller) undoneMigrations(stack string, base, edited *compose.Stack) ([]string, error) {
 	at, err := c.follow()
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(deployments.Reruns(at.Snapshot(), stack), func(name string) bool {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(reruns.Of(at.Snapshot(), stack))), func(name string) bool {
 		isNamed := func(s compose.Service) bool { return s.Spec.Name == name }
 		before, after := slices.IndexFunc(base.Services, isNamed), slices.IndexFunc(edited.Services, isNamed)
 		return before < 0 || after < 0 || !reflect.DeepEqual(base.Services[before].Spec, edited.Services[after].Spec)

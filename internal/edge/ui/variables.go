@@ -170,7 +170,7 @@ func variableEdits(
 			req.Set[name] = edited[name]
 		}
 	}
-	_, _, err = variables.Change(stored, req, nil)
+	_, _, err = variables.Change(stored, req, nil, variables.Usage{})
 	return req, err
 }
 

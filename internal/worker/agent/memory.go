@@ -108,7 +108,7 @@ func (w *worker) oomFault(ctx context.Context, task *api.Task, c *container.Insp
 	}
 	f := &skepv1.TaskFault{
 		TaskId: task.GetId(), Kind: skepv1.TaskFault_KIND_OUT_OF_MEMORY, Detail: lifecycle.OutOfMemory(c.HostConfig.Memory, kill.OfNode),
-		MemoryHolders: w.memoryHolders(task, kill),
+		MemoryHolders: w.memoryHolders(task, kill), NodeOutOfMemory: kill.OfNode || c.HostConfig.Memory <= 0,
 	}
 	if !kill.At.IsZero() {
 		f.Since = stamp(kill.At)

@@ -1,22 +1,19 @@
 package releases
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"fmt"
+	"hash/crc32"
 	"io"
-	"slices"
 	"time"
-
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
+	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -34,6 +31,8 @@ type Deployments struct {
 
 	// Logs stores the logs of deployments. It may be nil.
 	Logs *deploylogs.Store
+	// Progress has that of the rollouts which deployments wait for. It may be nil.
+	Progress *deployprogress.Board
 
 	state  replica.State
 	random io.Reader
@@ -44,108 +43,77 @@ func NewDeployments(state replica.State, random io.Reader) *Deployments {
 	return &Deployments{state: state, random: random}
 }
 
-// StartDeployment implements skepv1.DeploymentsServer.
-func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDeploymentRequest) (*skepv1.StartDeploymentResponse, error) {
-	stack, person := req.GetStack(), wire.PrincipalOf(ctx)
-	if person == nil {
-		return nil, wire.ToStatus(model.Errorf(model.Denied, "permission denied: a deployment must be started on behalf of a user"))
-	}
-	if size := proto.Size(req); size > deployments.MaxBytes {
-		return nil, wire.ToStatus(model.Invalidf("stack %s: its services take %d KiB, and the leader stores at most %d KiB: use `skep deploy`",
-			stack, size>>10, deployments.MaxBytes>>10))
-	}
-	id, err := model.NewID(d.random)
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	record := &skepv1.Deployment{Id: id, Stack: stack, Person: person, From: req.GetFrom(), Digest: req.GetDigest(), Options: req.GetOptions()}
-	for _, s := range req.GetServices() {
-		record.Services = append(record.Services, &skepv1.DeploymentService{
-			Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages(), Volumes: s.GetVolumes(), Constraints: s.GetConstraints(),
-			HasFailureAction: s.GetHasFailureAction(),
-		})
-	}
-	resp := new(skepv1.StartDeploymentResponse)
-	after, err := d.update(ctx, stack, func(tx *store.Tx) error {
-		s := tx.Snapshot()
-		if !deployments.HasRoom(s, stack) {
-			return model.Errorf(model.Precondition, "stack %s: the swarm already has %d running or failed deployments: "+
-				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, deployments.Max)
-		}
-		submit := func(run *skepv1.Deployment) (err error) {
-			resp.Id = run.GetId()
-			resp.SummaryId, err = deployments.Submit(
-				tx, d.random, req.GetSummaryId(), person.GetWho(), req.GetOptions().GetMessage(), run, resp.GetJoined())
-			return err
-		}
-		old := deployments.Records().Get(s, stack)
-		isSame := old.GetEnded() == nil && old.GetDigest() != "" && old.GetDigest() == req.GetDigest()
-		mayAwaitBackup := !old.GetOptions().GetSkipBackup() && deployments.Remaining(old) == len(old.GetServices())
-		if resp.Joined = isSame && (!req.GetOptions().GetSkipBackup() || !mayAwaitBackup); resp.GetJoined() {
-			return submit(old)
-		}
-		if req.GetProtectJobs() {
-			if resp.RunningJob = deployments.RunningJob(s, stack); resp.GetRunningJob() != "" {
-				return nil
-			}
-		}
-		deployments.Stop(old, deployments.Replaced)
-		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
-			return err
-		}
-		if err := history.PruneGenerated(tx, stack, func(id string) bool { return refersTo(record, id) }); err != nil {
-			return err
-		}
-		record.Started = timestamppb.New(tx.Now())
-		if err := deployments.Put(tx, d.random, record); err != nil {
-			return err
-		}
-		return submit(record)
-	})
-	if err != nil {
-		return nil, err
-	}
-	resp.RaftIndex = after.Index()
-	return resp, nil
-}
-
-// refersTo reports whether a service of a deployment uses the object with an ID.
-func refersTo(d *skepv1.Deployment, id string) bool {
-	return slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool {
-		return bytes.Contains(s.GetDefinition(), []byte(id))
-	})
-}
-
 // GetDeployment implements skepv1.DeploymentsServer.
 func (d *Deployments) GetDeployment(ctx context.Context, req *skepv1.GetDeploymentRequest) (*skepv1.GetDeploymentResponse, error) {
-	stack, cursor := req.GetStack(), d.state.Follow()
+	cursor := d.state.Follow()
 	s, err := d.state.Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	wait, cancel := context.WithTimeout(ctx, longPoll)
-	defer cancel()
-	for req.GetVersion() != 0 && deployments.Version(s, stack) == req.GetVersion() && checkStack(ctx, s, stack) == nil {
-		if _, _, err := cursor.Next(wait); err != nil {
-			break
+	expiry := time.NewTimer(longPoll)
+	defer expiry.Stop()
+	for {
+		if req.GetSummaryId() != "" {
+			req.Id = deployments.SummaryOf(s, req.GetStack(), req.GetSummaryId()).GetDeploymentId()
 		}
-		if cursor.Snapshot().Index() > s.Index() {
+		lines, progressed := d.Progress.Get(req.GetId())
+		version := versionOf(s, req, lines)
+		if version != req.GetVersion() || checkStack(ctx, s, req.GetStack()) != nil {
+			return describe(ctx, s, req, lines)
+		}
+		select {
+		case <-ctx.Done():
+			return nil, wire.ToStatus(ctx.Err())
+		case <-expiry.C:
+			return describe(ctx, s, req, lines)
+		case <-progressed:
+		case <-cursor.Changed():
+		}
+		if cursor.Drain(); cursor.Snapshot().Index() > s.Index() {
 			s = cursor.Snapshot()
 		}
 	}
+}
+
+// versionOf returns a number above zero that changes with the response to a request.
+func versionOf(s *store.Snapshot, req *skepv1.GetDeploymentRequest, progress []string) uint64 {
+	version := 1 + deployments.Version(s, req.GetStack())
+	if req.GetSummaryId() == "" {
+		return version
+	}
+	summaries := deployments.Histories().Resource(s, req.GetStack()).GetMeta().GetVersion().GetIndex()
+	return 1 + uint64(crc32.ChecksumIEEE(fmt.Append(nil, version, summaries, progress)))
+}
+
+// describe returns the response to a request for a deployment.
+func describe(
+	ctx context.Context, s *store.Snapshot, req *skepv1.GetDeploymentRequest, progress []string,
+) (*skepv1.GetDeploymentResponse, error) {
+	stack := req.GetStack()
 	if err := checkStack(ctx, s, stack); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	record := deployments.Find(s, stack, req.GetId())
-	if record == nil {
+	record, summary := deployments.Find(s, stack, req.GetId()), deployments.SummaryOf(s, stack, req.GetSummaryId())
+	if record == nil && summary == nil {
 		return nil, wire.ToStatus(model.Errorf(model.NotFound,
-			"stack %s has no recent deployment %q: `skep history %[1]s` shows what was deployed", stack, req.GetId()))
+			"stack %s has no recent deployment %q: `skep deployments %[1]s` lists the last ones", stack, cmp.Or(req.GetSummaryId(), req.GetId())))
 	}
-	record.Person, record.From, record.Digest = &skepv1.Person{Who: record.GetPerson().GetWho()}, "", ""
-	for _, service := range record.GetServices() {
-		service.Definition = nil // it has registry credentials
+	resp := &skepv1.GetDeploymentResponse{Deployment: record, Version: versionOf(s, req, progress)}
+	if record != nil {
+		record.Person, record.From, record.Digest = &skepv1.Person{Who: record.GetPerson().GetWho()}, "", ""
 	}
-	return &skepv1.GetDeploymentResponse{Deployment: record, Version: deployments.Version(s, stack)}, nil
+	if summary == nil {
+		return resp, nil
+	}
+	visible, err := scope.View(ctx, s)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	resp.Summary, resp.Progress = forCaller(ctx, visible, summary, true), progress
+	if len(progress) == 0 || !deployments.IsOpen(summary) {
+		resp.Progress = record.GetProgress()
+	}
+	return resp, nil
 }
 
 // CancelDeployment implements skepv1.DeploymentsServer.

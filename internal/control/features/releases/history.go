@@ -3,12 +3,14 @@ package releases
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -37,7 +39,9 @@ func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRe
 	current := history.Current(service, list)
 	resp := new(skepv1.ListRevisionsResponse)
 	for i, r := range list {
-		info := &skepv1.RevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete}
+		info := &skepv1.RevisionInfo{
+			Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete, Unstable: r.Unstable,
+		}
 		if i+1 < len(list) {
 			info.Changes = settingChanges(s, list[i+1].Spec, r.Spec)
 		}
@@ -75,4 +79,14 @@ func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.Sett
 		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
 	return append(list, versions.Changes(s, from, to)...)
+}
+
+// GetRollout implements skepv1.HistoryServer.
+func (h *History) GetRollout(ctx context.Context, req *skepv1.GetRolloutRequest) (*skepv1.RolloutProgress, error) {
+	_, s, err := txn.Read[*api.Service](ctx, h.ops.State(), model.Services, req.GetServiceId())
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	progress, err := health.RolloutProgress(s, req, time.Now())
+	return progress, wire.ToStatus(err)
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reruns"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -72,6 +73,9 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if req.GetStack() == "" && (req.GetPrune() || len(req.GetNetworks())+len(req.GetSecrets())+len(req.GetConfigs()) > 0) {
 		return nil, wire.ToStatus(model.Invalidf("no stack given"))
 	}
+	if err := deployments.CheckSize(req.GetStack(), len(req.GetServices()), len(slices.Concat(req.GetServices()...))); err != nil && !rollback {
+		return nil, wire.ToStatus(err)
+	}
 	state, err := p.ops.State().Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -94,11 +98,14 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	anonymous := t.measureAnonymous(p.MeasureAnonymous)
 	t.warnOfAnonymous(anonymous)
 	t.noteOverlaps(anonymous)
-	return &skepv1.StackPlan{
+	plan := &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
-		LeaderDeploys:  !rollback && req.GetStack() != "" && deployments.HasRoom(state, req.GetStack()),
-		RecordsMessage: true,
-	}, nil
+		LeaderDeploys: !rollback && req.GetStack() != "", RecordsMessage: true,
+	}
+	if !rollback { // its planner keeps what needs consent
+		plan.Consents = t.consents()
+	}
+	return plan, nil
 }
 
 // run deploys all parts of a request. An error is about the request as a whole.
@@ -203,6 +210,8 @@ type stackTrial struct {
 	asked []*api.ServiceSpec
 	// inactive are the services that the files define in profiles that are not active.
 	inactive []string
+	// reruns is the result of reruns.Of, once that is needed.
+	reruns map[string]string
 	// id is an HMAC of the request and the state that it would change. It is keyed with a swarm secret,
 	// so that it cannot be used to guess the stack's secrets.
 	id hash.Hash
@@ -397,12 +406,15 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
-		switch r := rollout.CurrentOf(t.before, old); {
+		if t.reruns == nil {
+			t.reruns = reruns.Of(t.before, t.stack)
+		}
+		switch r, why := rollout.CurrentOf(t.before, old), t.reruns[name]; {
 		case t.rollback: // which neither runs a job that it keeps, nor leaves a rollout paused
 		case r.GetAbandoned():
 			step.Note = "it is unchanged, but runs again, because its last deployment has failed"
-		case slices.Contains(deployments.Reruns(t.before, t.stack), name):
-			step.Note = "it is unchanged, but runs again, because the data may be from before its last run"
+		case why != "":
+			step.Note = "it is unchanged, but runs again, because " + why
 		case r.GetPaused():
 			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}

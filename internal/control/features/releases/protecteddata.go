@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -33,4 +34,16 @@ func (t *stackTrial) hasProtectedData(spec *api.ServiceSpec, m *api.Mount) bool 
 	default:
 		return volumespec.IsClusterMount(m) || volumes.MayHaveData(t.before, m.GetSource())
 	}
+}
+
+// consents returns the changes that would take data from a service.
+func (t *stackTrial) consents() (list []*skepv1.RequiredConsent) {
+	for _, step := range t.steps {
+		for _, w := range warning.OfStep(step) {
+			if w.Protected || w.Code == warning.DataDiscarded {
+				list = append(list, &skepv1.RequiredConsent{Service: step.GetName(), Text: w.Message()})
+			}
+		}
+	}
+	return list
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -99,7 +100,8 @@ type plannedRollback struct {
 func (h *History) planRollback(
 	ctx context.Context, s *store.Snapshot, req rollback.Request, options *skepv1.RollbackOptions,
 ) (*plannedRollback, error) {
-	req.Secrets, req.Jobs = options.GetSecrets(), options.GetJobs()
+	req.Secrets, req.Jobs, req.Accept = options.GetSecrets(), options.GetJobs(), options.GetAccept()
+	req.KeepsReplicas = options.GetKeepReplicas()
 	plan, err := rollback.For(s, req)
 	if err != nil {
 		return nil, err
@@ -121,6 +123,11 @@ func (h *History) planRollback(
 	for _, step := range trial.GetSteps() {
 		all := append(notes[step.GetName()], step.GetNote())
 		step.Note = strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
+	}
+	for _, kept := range plan.Kept {
+		if kept.GetNeedsConsent() {
+			trial.Consents = append(trial.Consents, &skepv1.RequiredConsent{Text: deployments.KeptText(kept)})
+		}
 	}
 	details := &skepv1.RollbackDetails{Message: plan.Message, Kept: plan.Kept, Runbook: rollback.RunbookFor(s, req, plan, time.Now())}
 	return &plannedRollback{Plan: plan, request: req, options: options, trial: trial, details: details}, nil
@@ -159,7 +166,7 @@ func (r *plannedRollback) run(after *store.Snapshot) *skepv1.Deployment {
 			deployments.Report(run, skepv1.DeploymentMessage_KIND_CHANGE, step.Verb()+" service "+step.Name)
 		}
 		for _, note := range step.Notes {
-			deployments.Report(run, skepv1.DeploymentMessage_KIND_WARNING, "note: service "+step.Name+": "+note)
+			deployments.Warn(run, warning.Note, "note: service "+step.Name+": "+note)
 		}
 		if !step.IsAwaited() {
 			continue

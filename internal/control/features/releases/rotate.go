@@ -25,7 +25,8 @@ import (
 // state.
 //
 // A rotation stores a new version of the secret. In the same transaction the services that use it
-// refer to the new one, and roll by their own update settings. One former value is kept for a rollback.
+// refer to the new one, and roll by their own update settings. The previous value is kept for a rollback,
+// and so is the last one that has worked.
 type Rotation struct {
 	skepv1.UnimplementedSecretsServer
 
@@ -74,7 +75,8 @@ func (r *Rotation) Rotate(ctx context.Context, req *skepv1.RotateSecretRequest) 
 	return resp, nil
 }
 
-// Rollback exchanges a secret with its newest former value.
+// Rollback restores the newest former value of a secret that has worked, or else the previous one. Until the next
+// rotation, repeating it changes nothing.
 func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretRequest) (*skepv1.RotateSecretResponse, error) {
 	if err := txn.RequireID(req.GetSecretId()); err != nil {
 		return nil, wire.ToStatus(err)
@@ -87,14 +89,16 @@ func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretReque
 			return err
 		}
 		name := now.GetSpec().GetAnnotations().GetName()
-		former := versions.Secrets().Former(tx.Snapshot(), name)
+		former := history.FormerValues(tx.Snapshot(), name)
 		if len(former) == 0 {
 			return model.Errorf(model.Precondition, "secret %s has no former value: it was never rotated", name)
 		}
-		newest := slices.MaxFunc(former, func(a, b model.Object) int {
-			return cmp.Compare(a.GetMeta().GetVersion().GetIndex(), b.GetMeta().GetVersion().GetIndex())
-		})
-		back := model.Clone(tx.Snapshot().Secret(newest.GetId()))
+		if versions.Secrets().IsRestored(tx.Snapshot(), now) {
+			resp.SecretId, resp.Version, resp.Unchanged = now.GetId(), versions.Secrets().Labelled(now), true
+			return nil
+		}
+		newest := cmp.Or(history.LastWorkingValue(tx.Snapshot(), name), former[0])
+		back := model.Clone(newest)
 		back.Spec.Annotations.Name = name
 		versions.HistoryOf(tx.Snapshot(), now).Replace(now).Store(back)
 		if _, resp.FormerName, err = versions.Secrets().Revive(tx, now, newest, back.GetSpec().GetAnnotations()); err != nil {

@@ -36,6 +36,9 @@ func (r *Rotation) PlanRotation(ctx context.Context, req *skepv1.PlanRotationReq
 	if err != nil {
 		return nil, err
 	}
+	if done.GetUnchanged() {
+		return new(skepv1.StackPlan), nil
+	}
 	t := &stackTrial{Ops: ops.New(ops.Config{State: state}), before: before}
 	changes := versions.Secrets().ContentChange(before, secret, done.GetVersion())
 	t.add("secret", model.NameOf(secret), specdiff.PlanUpdate, nil).Changes = changes

@@ -39,7 +39,7 @@ func StackRevisions(s *store.Snapshot, stack string) ([]*skepv1.StackRevisionInf
 	var out []*skepv1.StackRevisionInfo
 	for i, r := range list {
 		info := &skepv1.StackRevisionInfo{
-			Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete,
+			Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete, Unstable: r.Unstable,
 		}
 		if i+1 < len(list) {
 			info.Steps = stackSteps(s, list[i+1].Specs, r.Specs)

@@ -90,10 +90,6 @@ func (d *Deployments) report(
 				summary.Requester = connection.GetRequester()
 			}
 		}
-		isUnjudged := summary.GetState() == deployments.Failed && summary.GetDeploymentId() == "" && commit != nil
-		if isUnjudged && connection.GetRollsBack() {
-			summary.Kept = []*skepv1.KeptService{{Name: "all services", Reason: "the stack is too large for an automatic rollback"}}
-		}
 		d.Logs.Claim(summary, logErr)
 		return deployments.PutSummary(tx, d.random, summary)
 	})
@@ -118,14 +114,19 @@ func (d *Deployments) ListDeployments(ctx context.Context, req *skepv1.ListDeplo
 	}
 	resp := new(skepv1.ListDeploymentsResponse)
 	for _, summary := range list {
-		summary = deployments.Public(summary, access.Role.Includes(users.Operator))
-		summary.Runbook = rollback.RunbookOf(s, summary, time.Now())
-		if stackvariables.SeesAdvice(ctx, s) {
-			deployments.RevealAdvice(s, summary)
-		}
-		resp.Deployments = append(resp.Deployments, summary)
+		resp.Deployments = append(resp.Deployments, forCaller(ctx, s, summary, access.Role.Includes(users.Operator)))
 	}
 	return resp, nil
+}
+
+// forCaller returns a summary as the caller may see it, with its runbook. s is in the caller's scope.
+func forCaller(ctx context.Context, s *store.Snapshot, summary *skepv1.DeploymentSummary, isOperator bool) *skepv1.DeploymentSummary {
+	summary = deployments.Public(summary, isOperator)
+	summary.Runbook = rollback.RunbookOf(s, summary, time.Now())
+	if stackvariables.SeesAdvice(ctx, s) {
+		deployments.RevealAdvice(s, summary)
+	}
+	return summary
 }
 
 // view returns the state in the caller's scope.
@@ -149,12 +150,7 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 			"stack %s has no deployment %.40q: `skep deployments %[1]s` lists the last %[3]d",
 			req.GetStack(), req.GetId(), deployments.KeptSummaries))
 	}
-	resp := &skepv1.GetDeploymentLogResponse{Summary: deployments.Public(summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
-	resp.Summary.Runbook = rollback.RunbookOf(s, summary, time.Now())
-	seesAdvice := stackvariables.SeesAdvice(ctx, s)
-	if seesAdvice {
-		deployments.RevealAdvice(s, resp.GetSummary())
-	}
+	resp := &skepv1.GetDeploymentLogResponse{Summary: forCaller(ctx, s, summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
 	if summary.GetLogNodeId() == "" {
 		return resp, nil
 	}
@@ -169,7 +165,7 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 	}
 	// After a change of the leader, the log is shorter until its client has sent it again.
 	resp.Text, resp.Offset = printable.Text(deployments.LogText(log, resp.GetOffset())), max(resp.GetOffset(), log.GetSize())
-	if seesAdvice {
+	if stackvariables.SeesAdvice(ctx, s) {
 		variables.Reveal(s, req.GetStack(), &resp.Text)
 	}
 	return resp, nil

@@ -92,7 +92,8 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 // DismissVolumes implements skepv1.VolumesServer.
 func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
 	resp, err := respond(o.change(ctx, func(c volumeops.Command) (volumeops.Result, error) { return c.Dismiss(req) }))
-	return o.dismissAnonymous(ctx, req, resp, err)
+	resp, err = o.dismissAnonymous(ctx, req, resp, err)
+	return o.dismissRerun(ctx, req, resp, err)
 }
 
 // change runs a command in a transaction of the calling user.

@@ -85,7 +85,7 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 			return err
 		}
 		var after *skepv1.StackVariables
-		switch after, resp, err = variables.Change(variables.Records().Get(s, stack), req, author); {
+		switch after, resp, err = variables.Change(variables.Records().Get(s, stack), req, author, usageOf(s, stack, tx.Now())); {
 		case err != nil || !resp.GetChanged() && len(resp.GetAdopted()) == 0:
 			return err
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:
@@ -107,7 +107,7 @@ func (o *Server) put(tx *store.Tx, v *skepv1.StackVariables, mayGrow bool) error
 	}
 	err := limits.CheckRecords(tx.Snapshot(), model.VariablesKind, v.GetStack(), "stored variables")
 	if err != nil && len(v.GetPrevious()) > 0 {
-		return o.put(tx, &skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues(), Authors: v.GetAuthors()}, true)
+		return o.put(tx, &skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues(), Authors: v.GetAuthors(), Changes: v.GetChanges()}, true)
 	}
 	return err
 }

@@ -1,9 +1,6 @@
 package routespec
 
-import (
-	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
-)
+import "github.com/skep-dev/skep/api"
 
 // The labels that decide whether a route needs a sign-in. Package routes reads their values.
 const (
@@ -19,18 +16,4 @@ func LosesAuth(old, spec *api.ServiceSpec) bool {
 	labels := spec.GetAnnotations().GetLabels()
 	isOpen := labels[RouteLabel] != "" && labels[RouteAuthLabel] == "" && labels[RouteUsersLabel] == ""
 	return isOpen && old.GetAnnotations().GetLabels()[RouteAuthLabel] != ""
-}
-
-// KeepAuth returns the spec for an automatic rollback from current to previous, which never opens a protected route.
-func KeepAuth(current, previous *api.ServiceSpec) *api.ServiceSpec {
-	if !LosesAuth(current, previous) {
-		return previous
-	}
-	kept := model.Clone(previous)
-	for _, key := range []string{RouteAuthLabel, RouteAuthHeadersLabel, RouteAuthPathsLabel} {
-		if value, set := current.GetAnnotations().GetLabels()[key]; set {
-			kept.Annotations.Labels[key] = value
-		}
-	}
-	return kept
 }

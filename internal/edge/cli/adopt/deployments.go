@@ -91,7 +91,7 @@ const headStart = 30 * time.Second
 func (a *Adoption) startProjects(ctx context.Context) error {
 	errs := make([]error, len(a.deployments))
 	for i, d := range a.deployments { // the failure of one must not keep the others down
-		if errs[i] = d.Apply(ctx, ""); errs[i] == nil && i < len(a.deployments)-1 {
+		if errs[i] = d.Start(ctx); errs[i] == nil && i < len(a.deployments)-1 {
 			limited, cancel := context.WithTimeout(ctx, headStart)
 			_ = d.AwaitStart(limited) // Wait judges the project
 			cancel()
@@ -115,13 +115,10 @@ func (a *Adoption) startProjects(ctx context.Context) error {
 // deployAgain creates the services that a project still lacks, and waits for all. It restarts none.
 func (a *Adoption) deployAgain(ctx context.Context, p *project) error {
 	d, err := a.prepareDeployment(ctx, p, a.o.Deploy, a.hasOtherNodes())
-	if err == nil {
-		err = d.Apply(ctx, "")
-	}
 	if err != nil {
 		return err
 	}
-	return d.Wait(ctx)
+	return d.Run(ctx, "")
 }
 
 // unpin removes the constraints that the first deployment needed. The swarm has recorded where the volumes are by now, and
@@ -130,7 +127,7 @@ func (a *Adoption) unpin(ctx context.Context) error {
 	for _, p := range a.projects {
 		d, err := a.prepareDeployment(ctx, p, deploy.Options{Timeout: a.o.Deploy.Timeout}, false)
 		if err == nil {
-			err = d.Apply(ctx, "")
+			err = d.Start(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("remove the temporary constraints of %s: %w", p.name, err)

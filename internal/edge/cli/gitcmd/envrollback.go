@@ -12,8 +12,10 @@ import (
 func envRollbackCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rollback STACK NAME…",
-		Short: "Return stored variables to their previous values",
-		Long: `Return variables to the values that they had before their last change. A second rollback undoes the first.
+		Short: "Return stored variables to the values that last worked",
+		Long: `Return each variable to its newest earlier value with which a deployment has succeeded, or to the previous
+one if there is none. Until the variable changes again, repeating the command changes nothing.
+
 Services get the values with the next deployment, or with skep env apply if the stack follows a git branch.
 
 You become the author of the values, as with skep env set. But an admin does not adopt an operator's value
@@ -32,7 +34,8 @@ in this way: it stays the operator's.`,
 			}
 			for _, v := range list.GetStacks() {
 				for _, name := range names {
-					if author := v.GetPrevious()[name].GetAuthor(); list.GetAdmin() && variables.IsOperator(author) {
+					author, isRepeated := v.GetPrevious()[name].GetAuthor(), v.GetChanges()[name].GetRollback()
+					if list.GetAdmin() && variables.IsOperator(author) && !isRepeated {
 						a.Infof("note: %s is again the value of an operator, %s: check it with `skep env ls %s --values`, and adopt it with "+
 							"`skep env set %[3]s %[1]s=VALUE` if a deployment asks for that", name, author.GetUser(), stack)
 					}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -71,16 +72,17 @@ skep deployments shows the log and the result of the deployment, even without --
 If the stack follows a git branch, the command warns. If that connection is protected, it asks on a
 terminal, and otherwise fails unless you pass --override-git.
 
-The leader deploys the services. If you interrupt the command, it cancels the steps that have not begun.
-If the same files, images and secrets are already being deployed, the command joins that deployment, and
-interrupting it cancels nothing.
+The leader deploys the services, and continues if the connection or the leader is lost. If you interrupt
+the command, it cancels the steps that have not begun. If the same files, images and secrets are already
+being deployed, the command joins that deployment, and interrupting it cancels nothing.
 
 Each tag is resolved again, unless the service has a pull_policy such as missing, or runs an image from
 --build. The command says why each service restarts.
 
 A service or job whose definition did not change is left alone, and the command fails if its update is
-paused. A secret or config whose file changed gets a new version, and its services are updated. A
-deployment never brings back a value that skep secret rotate has replaced.
+paused. A migration runs again after a rollback that kept it, and after a restore of older data. A secret or
+config whose file changed gets a new version, and its services are updated. A deployment never brings back
+a value that skep secret rotate has replaced.
 
 A service that is no longer in the files keeps running unless you pass --prune, which names the volumes
 and backups that stay. Without --prune, no other service may take over its protected volume.
@@ -204,6 +206,7 @@ func (r *deployRun) loadStack(ctx context.Context, o compose.Options) (stack *co
 		return stack, unreachable, err
 	}
 	check := sync.OnceFunc(func() { _, unreachable = a.Manager(ctx) })
+	var storedErr error
 	o.Stored = func(name string) (_ compose.Stored, err error) {
 		var stored map[string]compose.Stored
 		var gitErr error
@@ -215,9 +218,13 @@ func (r *deployRun) loadStack(ctx context.Context, o compose.Options) (stack *co
 		if unreachable != nil {
 			return compose.Stored{}, nil // loadStack returns the reason
 		}
-		return stored[name], cmp.Or(err, gitErr)
+		storedErr = cmp.Or(err, gitErr)
+		return stored[name], storedErr
 	}
 	stack, err = compose.Load(ctx, o)
+	if err != nil && storedErr == nil {
+		err = deploy.WithCode(err, deployments.CodeInvalidFiles, "")
+	}
 	return stack, unreachable, err
 }
 

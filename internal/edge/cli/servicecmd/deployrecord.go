@@ -53,8 +53,6 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 	result := r.result()
 	state, reason := deploy.StateOf(err), ""
 	switch {
-	case err == nil && !r.o.Waits:
-		state = deployments.Applied
 	case err != nil && ctx.Err() != nil:
 		state = deployments.Stopped
 	case err != nil && len(result.Services) == 0:
@@ -74,7 +72,7 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 		reason, r.output = strings.ReplaceAll(reason, r.o.Checkout+"/", ""), r.recorder.LastLines(gitsource.MaxOutput)
 	}
 	r.recorder.SetWarnings(result.WarningDetails)
-	summary := r.recorder.Finish(ctx, state, reason)
+	summary := r.recorder.Finish(ctx, state, reason, deploy.FailureOf(err))
 	if text := deployments.RollbackText(summary); err != nil && text != "" && summary.GetDeploymentId() == "" {
 		return fmt.Errorf("%w\n%s", err, text)
 	}

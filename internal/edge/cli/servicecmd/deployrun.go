@@ -143,7 +143,7 @@ func (r *deployRun) options(ctx context.Context) deploy.Options {
 	if o.Message == "" && !o.DryRun {
 		o.Message = describeCommit(ctx, r.stack.Dir)
 	}
-	o.Concurrency, o.Streams, o.SendChanges = a.Concurrency(), true, a.RemoteHost() != ""
+	o.Concurrency, o.SendChanges = a.Concurrency(), a.RemoteHost() != ""
 	if len(r.o.load) > 0 {
 		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, r.docker, r.o.load) }
 	}
@@ -161,23 +161,12 @@ func (r *deployRun) options(ctx context.Context) deploy.Options {
 }
 
 func (r *deployRun) apply(ctx context.Context) error {
-	if r.o.Message != "" && !r.dep.LeaderDeploys() {
-		r.warn(warning.Note, "warning: the message is not recorded: the stack is too large, or the swarm has too many open deployments")
-	}
 	r.began = true
-	err := r.dep.Run(ctx, r.o.planID)
-	if err == nil && r.o.Waits {
-		err = r.dep.Wait(ctx)
-	}
-	if err != nil {
+	if err := r.dep.Run(ctx, r.o.planID); err != nil {
 		return r.dep.ExplainMixed(ctx, err)
 	}
-	routes := deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack)
-	if r.o.Waits && !r.dep.IsJudgedByLeader() && routes.Refusal != nil {
-		return routes.Refusal
-	}
 	if !r.a.JSON {
-		printRoutes(r.a, routes)
+		printRoutes(r.a, deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack))
 	}
 	return nil
 }

@@ -110,6 +110,8 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		}
 		if r.GetIncomplete() {
 			changes += " (did not complete)"
+		} else if r.GetUnstable() {
+			changes += " (unstable)"
 		}
 		when := "-"
 		if r.GetAt() != nil {

@@ -159,22 +159,27 @@ func slotOf(t swarm.Task) string {
 	return t.ServiceID + "." + t.NodeID
 }
 
-// current keeps the tasks that are desired or still present. Each keeps the error of its latest predecessor, which is
-// usually what the user is looking for.
+// current keeps the tasks that are desired or still present, and the last one of a slot if that has failed. Each keeps the
+// error of its latest predecessor, which is usually what the user is looking for, unless one has completed since.
 func current(tasks []swarm.Task) []swarm.Task {
 	out := []swarm.Task{}
+	hasCompleted := map[string]bool{} // by slot
 	for _, t := range tasks {
 		past := finished(t.Status.State) && t.DesiredState != swarm.TaskStateRunning && t.DesiredState != swarm.TaskStateComplete
 		last := len(out) - 1
 		switch {
 		case !past:
 			out = append(out, t)
+		case hasCompleted[slotOf(t)]:
 		case last < 0 || slotOf(out[last]) != slotOf(t):
 			if t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected {
 				out = append(out, t) // it was not replaced
 			}
 		case out[last].Status.Err == "" && t.Status.Err != "" && out[last].Status.State != swarm.TaskStateRunning:
 			out[last].Status.Err = "before: " + t.Status.Err
+		}
+		if t.Status.State == swarm.TaskStateComplete {
+			hasCompleted[slotOf(t)] = true
 		}
 	}
 	return out

@@ -47,17 +47,24 @@ func rollbackCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rollback SERVICE|STACK [REVISION]",
 		Short: "Roll back a service or stack to an earlier revision",
 		Long: `Roll a service or a stack back to a revision listed by skep history, and wait for the verdict. The default
-is the newest earlier revision that succeeded and differs in more than a restart. A rollback that would
-change nothing fails, unless you name a revision that already runs. It restores no data, but prints the
-steps to do so if the label skep.backup.before-deploy has made a backup before a migration.
+is the last release that has worked; a restart or a change of the number of tasks is no release. A rollback
+that would change nothing fails, and so does one that repeats the last, unless you name a revision.
 
-The image, settings, configs and number of tasks return. Secrets keep their current values, unless their own
-rollout has failed or you give --secrets. The command fails if an image is no longer on any node or in the
-registry.
+A rollback returns the image, the settings and the configs. With a revision, it also returns the number of
+tasks. It fails if an image is no longer on any node or in the registry. A stack is rolled back as a whole:
+services added later are removed, and removed ones are recreated. If the swarm rejects any part, nothing is
+changed.
 
-A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. If the
-swarm rejects any part, nothing is changed. Jobs and migrations stay, and so does a protected service of
-which only the tag has moved. The output names everything that stays.`,
+It keeps whatever protects or holds data, and names it:
+
+  - the values of secrets, unless their own rollout has failed or you give --secrets
+  - jobs and migrations, unless you give --jobs; the next deployment runs the migrations again
+  - a protected service of which only the tag has moved
+  - a route's password, allow-list and forward authentication, a port's address, the labels for backups
+    and standby copies, and the mounts of a protected service, unless you agree on a terminal or give --accept
+
+It restores no data, but prints the steps to do so if the label skep.backup.before-deploy has made a backup
+before a migration.`,
 		Example: `  skep rollback shop --plan
   skep rollback shop_web 4
   skep rollback shop --secrets`,
@@ -77,15 +84,14 @@ which only the tag has moved. The output names everything that stays.`,
 	c.Flags().BoolVar(&r.plan, "plan", false, "show what would change, and change nothing")
 	c.Flags().BoolVar(&r.options.Secrets, "secrets", false, "also restore the values that secrets had")
 	c.Flags().BoolVar(&r.options.Jobs, "jobs", false, "also restore the jobs and migrations of a stack, which runs them")
+	c.Flags().BoolVar(&r.options.Accept, "accept", false, "also return settings that let more clients in, end backups or hide data")
 	c.Flags().BoolVarP(&r.detach, "detach", "d", false, "do not wait until the tasks run")
 	c.Flags().DurationVar(&r.timeout, "timeout", deploy.DefaultTimeout, "give up waiting after this time")
 	return c
 }
 
 func (r *rollbackRun) run(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, r.timeout)
-	defer cancel()
-	done, err := r.start(limited)
+	done, err := r.start(ctx)
 	if err != nil {
 		return err
 	}
@@ -93,12 +99,12 @@ func (r *rollbackRun) run(ctx context.Context) error {
 	if r.plan || r.detach {
 		return nil
 	}
-	targets, err := r.targets(limited, done)
+	if record := done.GetDetails(); record.GetSummaryId() != "" {
+		return deploy.AwaitSummary(ctx, r.docker, record.GetStack(), record.GetSummaryId(), r.a.Live().Show)
+	}
+	targets, err := r.targets(ctx, done) // the service is in no stack, or nothing was changed
 	if err != nil {
 		return err
-	}
-	if record := done.GetDetails(); record.GetSummaryId() != "" {
-		return deploy.AwaitSummary(ctx, r.docker, record.GetStack(), record.GetSummaryId(), targets, r.a.Live().Show)
 	}
 	if len(targets) == 0 {
 		return nil
@@ -117,8 +123,12 @@ func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err err
 	if answer, err = r.send(ctx, true); err != nil {
 		return nil, err
 	}
-	if r.print(answer); !r.plan {
-		r.revision = answer.GetNumber()
+	r.print(answer)
+	if !r.plan {
+		r.revision, r.options.KeepReplicas = answer.GetNumber(), r.revision == 0
+		if err := r.askConsent(ctx, answer.GetPlan()); err != nil {
+			return nil, err
+		}
 		if answer, err = r.send(ctx, false); err != nil {
 			return nil, err
 		}
@@ -129,7 +139,27 @@ func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err err
 	return answer, deploy.Rejection("rollback", answer.GetPlan())
 }
 
+// askConsent asks on a terminal whether to return what a plan keeps. If so, it prints the plan that does.
+func (r *rollbackRun) askConsent(ctx context.Context, plan *skepv1.StackPlan) (err error) {
+	if len(plan.GetConsents()) == 0 || !r.a.Interactive() {
+		return nil
+	}
+	for _, consent := range plan.GetConsents() {
+		r.a.Infof("%s", consent.GetText())
+	}
+	if r.options.Accept, err = r.a.Ask("Roll these back too?"); err != nil || !r.options.GetAccept() {
+		return err
+	}
+	answer, err := r.send(ctx, true)
+	if err == nil {
+		r.print(answer)
+	}
+	return err
+}
+
 func (r *rollbackRun) send(ctx context.Context, dryRun bool) (rollbackAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
 	if r.isStack {
 		req := &skepv1.ReturnStackToRequest{Stack: r.name, Number: r.revision, DryRun: dryRun, Options: r.options}
 		return cmdutil.Send(ctx, r.docker, cmdutil.With((*skepclient.Client).RollBackStack, req))

@@ -79,9 +79,9 @@ func secretRollbackCommand(a *cmdutil.App) *cobra.Command {
 	var w rotationOptions
 	c := &cobra.Command{
 		Use:   "rollback SECRET",
-		Short: "Restore the previous value of a secret and update the services that use it",
-		Long: `Restore the value that a secret had before the last rotation, and update the services that use the
-secret. A second rollback undoes the first.`,
+		Short: "Return a secret to the value that last worked, and update its services",
+		Long: `Return a secret to its newest earlier value that has run successfully, or to the previous one if there is
+none, and update the services that use it. Until the next rotation, repeating the command changes nothing.`,
 		Example: `  skep secret rollback db_password`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -141,6 +141,8 @@ func rotateSecret(ctx context.Context, a *cmdutil.App, w rotationOptions, secret
 		if err := a.PrintResponse(answer, nil); err != nil {
 			return err
 		}
+	} else if answer.GetUnchanged() {
+		a.Infof("%s was already rolled back to value %d, so nothing was changed", secret, answer.GetVersion())
 	} else {
 		a.Infof("%s has value %d; the previous one is kept as %s", secret, answer.GetVersion(), answer.GetFormerName())
 		for _, name := range answer.GetRemoved() {

@@ -30,6 +30,8 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			what := cmdutil.OrDash(planfmt.RevisionSteps(r.GetSteps(), r.GetMessage()))
 			if r.GetIncomplete() && !r.GetCurrent() {
 				what += " (did not complete)"
+			} else if r.GetUnstable() {
+				what += " (unstable)"
 			}
 			rows = append(rows, []string{number, r.GetMessage(), when, cmdutil.OrDash(model.CallerName(r.GetWho())), what})
 		}

@@ -151,7 +151,10 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 on its node, and skep volume ls lists it as unused.
 
 Status also stops reporting that a replica has started on a new volume, that the backups of the service have
-ended, and, for a whole service, the anonymous volumes that its tasks have written to.`,
+ended, and, for a whole service, the anonymous volumes that its tasks have written to.
+
+For a migration whose data a restore has replaced, it dismisses the problem, and the next deployment does
+not run the migration again.`,
 		Example: `  skep volume dismiss shop_cache`,
 	}, func(record *skepv1.SlotVolumes) {
 		for _, c := range record.GetOthers() {
@@ -179,6 +182,9 @@ func slotsCommand(a *cmdutil.App, change slotsMethod, c *cobra.Command, report f
 				report(record)
 			}
 			printKept(a, before.GetKept())
+			if before.GetDismissedRerun() {
+				a.Infof("%s: the next deployment does not run it again.", selector.GetService())
+			}
 			for _, path := range before.GetDismissedBinds() {
 				a.Infof("%s: dismissed the data of %s on other nodes.", selector.GetService(), path)
 			}

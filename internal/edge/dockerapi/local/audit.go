@@ -26,16 +26,16 @@ func (a *API) annotateEntry(r *http.Request) {
 		id = found.ContainerID
 	}
 	if c, err := a.engine.Inspect(r.Context(), id); err == nil && c.Config != nil {
-		authz.SetService(r, c.Config.Labels[model.ServiceNameLabel])
+		authz.SetService(r.Context(), c.Config.Labels[model.ServiceNameLabel])
 	}
 	var exec container.ExecCreateRequest
 	switch {
 	case strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/archive"):
-		authz.SetChange(r, "path: "+r.URL.Query().Get("path"))
+		authz.SetChange(r.Context(), "path: "+r.URL.Query().Get("path"))
 	case strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/forward"):
-		authz.SetChange(r, "port: "+r.URL.Query().Get("port"))
+		authz.SetChange(r.Context(), "port: "+r.URL.Query().Get("port"))
 	case r.PathValue("name") != "" && r.Method == http.MethodPost && httpapi.PeekJSON(r, &exec) == nil && len(exec.Cmd) > 0:
-		authz.SetChange(r, describeExec(&exec))
+		authz.SetChange(r.Context(), describeExec(&exec))
 	}
 }
 

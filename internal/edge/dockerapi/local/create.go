@@ -38,7 +38,7 @@ func (a *API) createContainer(w http.ResponseWriter, r *http.Request) error {
 	if req.HostConfig == nil {
 		req.HostConfig = new(container.HostConfig)
 	}
-	authz.SetChange(r, describeContainer(req.Image, req.HostConfig))
+	authz.SetChange(r.Context(), describeContainer(req.Image, req.HostConfig))
 	if n := req.NetworkingConfig; n != nil && len(n.EndpointsConfig) > 1 && httpapi.RequestVersion(r).Before(44) {
 		return model.Errorf(model.Invalid, "Container cannot be created with multiple network endpoints: %s",
 			strings.Join(slices.Sorted(maps.Keys(n.EndpointsConfig)), ", "))

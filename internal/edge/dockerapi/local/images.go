@@ -156,7 +156,7 @@ func (a *API) tagImage(w http.ResponseWriter, r *http.Request) error {
 	if tag := q.Get("tag"); tag != "" {
 		target += ":" + tag
 	}
-	authz.SetChange(r, "as "+target)
+	authz.SetChange(r.Context(), "as "+target)
 	if err := checkName(target); err != nil {
 		return err
 	}

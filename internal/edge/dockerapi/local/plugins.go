@@ -102,7 +102,7 @@ func (a *API) pluginSource(w http.ResponseWriter, r *http.Request) (from runtime
 	if err := httpapi.ReadJSON(w, r, &from.Privileges); err != nil {
 		return from, err
 	}
-	authz.SetChange(r, "from "+from.Remote)
+	authz.SetChange(r.Context(), "from "+from.Remote)
 	if a.cfg.Trust != nil {
 		from.Remote, err = a.cfg.Trust.Pin(r.Context(), from.Remote, from.Auth)
 	}
@@ -118,7 +118,7 @@ func (a *API) installPlugin(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	authz.SetObject(r, name)
+	authz.SetObject(r.Context(), name)
 	w.Header().Set("Docker-Plugin-Name", name)
 	s := &progressStream{w: w}
 	return s.end(a.cfg.Plugins.Install(r.Context(), from, s.progress))
@@ -135,7 +135,7 @@ func (a *API) upgradePlugin(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) createPlugin(w http.ResponseWriter, r *http.Request) error {
 	name := r.URL.Query().Get("name")
-	authz.SetObject(r, name)
+	authz.SetObject(r.Context(), name)
 	return done(w, a.cfg.Plugins.Create(r.Context(), name, r.Body))
 }
 
@@ -154,7 +154,7 @@ func (a *API) setPlugin(w http.ResponseWriter, r *http.Request) error {
 			names = append(names, name)
 		}
 	}
-	authz.SetChange(r, strings.Join(names, ", "))
+	authz.SetChange(r.Context(), strings.Join(names, ", "))
 	return done(w, a.cfg.Plugins.Set(r.Context(), target(r), settings))
 }
 

@@ -154,7 +154,7 @@ func (a *API) loadImages(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	authz.SetChange(r, strings.Join(refs, ", "))
+	authz.SetChange(r.Context(), strings.Join(refs, ", "))
 	s := &progressStream{w: w}
 	for _, ref := range refs {
 		text := "Loaded image: " + ref + "\n"

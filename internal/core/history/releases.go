@@ -1,0 +1,88 @@
+package history
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+)
+
+// The functions of this file take the revisions of a stack or a service, newest first, and an index into them.
+
+// IsRelease reports whether a revision does more than restart or scale the services of the one before it.
+func IsRelease(list []StackRevision, at int) bool {
+	return at+1 == len(list) || !slices.EqualFunc(list[at].Specs, list[at+1].Specs, SameButScale)
+}
+
+// ReleaseOf returns the index of the release that a revision has restarted or scaled, or else its own. If that release
+// has worked only after such a change, it returns the index of the change.
+func ReleaseOf(list []StackRevision, at int) int {
+	for !IsRelease(list, at) && !list[at+1].Incomplete && !list[at+1].Unstable {
+		at++
+	}
+	return at
+}
+
+// OriginOf returns the index of the release that a rollback has restored. It returns the revision's own index if that is
+// no rollback, or if the list lacks such a release.
+func OriginOf(list []StackRevision, at int) int {
+	if !list[at].IsRollback {
+		return at
+	}
+	for i := at + 1; i < len(list); i++ {
+		if !list[i].IsRollback && !list[i].Incomplete && SameRelease(list[i], list[at]) {
+			return ReleaseOf(list, i)
+		}
+	}
+	return at
+}
+
+// IsAdvisable reports whether a revision has succeeded and has not been unstable, and no rollback has left its release.
+func IsAdvisable(list []StackRevision, at int) bool {
+	if list[at].Incomplete || list[at].Unstable {
+		return false
+	}
+	isBackAtUnstable := list[at].Who == AutomaticRollback && list[OriginOf(list, at)].Unstable
+	return !isBackAtUnstable && !wasRolledBackFrom(list, at)
+}
+
+// wasRolledBackFrom reports whether a rollback after a revision has left its release.
+func wasRolledBackFrom(list []StackRevision, at int) bool {
+	for i, r := range list[:at] {
+		if left := list[i+1]; r.IsRollback && SameRelease(left, list[at]) && !SameRelease(left, r) {
+			return true
+		}
+	}
+	return false
+}
+
+// SameRelease reports whether two revisions run the same tasks, apart from restarts, and from jobs beside other services.
+func SameRelease(a, b StackRevision) bool {
+	serving := func(r StackRevision) []*api.ServiceSpec {
+		if specs := slices.DeleteFunc(slices.Clone(r.Specs), workload.RunsToCompletion); len(specs) > 0 {
+			return specs
+		}
+		return r.Specs
+	}
+	return slices.EqualFunc(serving(a), serving(b), func(x, y *api.ServiceSpec) bool {
+		return x == y || x.GetAnnotations().GetName() == y.GetAnnotations().GetName() && SameTasks(x, y)
+	})
+}
+
+// SameButScale is Same for specs that may differ in a restart, and in their number of replicas.
+func SameButScale(a, b *api.ServiceSpec) bool {
+	return a == b || SameButRestart(WithReplicasOf(b, a), b)
+}
+
+// WithReplicasOf returns a spec with the number of replicas of another, if both are replicated. It copies the spec only
+// if that changes it.
+func WithReplicasOf(other, spec *api.ServiceSpec) *api.ServiceSpec {
+	from, to := other.GetReplicated(), spec.GetReplicated()
+	if from == nil || to == nil || from.GetReplicas() == to.GetReplicas() {
+		return spec
+	}
+	spec = model.Clone(spec)
+	spec.GetReplicated().Replicas = from.GetReplicas()
+	return spec
+}
