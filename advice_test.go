@@ -29,7 +29,7 @@ func dockerMentions() map[string][]string {
 		"internal/node/join.go":                      {"docker swarm join-token", "docker node rm"},
 		"internal/worker/dataplane/kernel/switch.go": {"docker swarm leave"},
 		// Docker's rollback returns to the previous spec, which need not be in the history.
-		"internal/core/rollback/target.go": {"docker service rollback"},
+		"internal/core/release/rollback/target.go": {"docker service rollback"},
 		// `skep disk prune` keeps tagged images that no registry has.
 		"internal/worker/runtime/containerd/spaceusers.go": {"docker image prune"},
 		// Volumes with a driver or options, and cluster volumes.

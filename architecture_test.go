@@ -25,7 +25,11 @@ func TestFeatureTable(t *testing.T) {
 			}
 		}
 	}
-	for _, parent := range []string{"core", "control", "control/features", "worker"} {
+	parents := []string{"core", "control", "control/features", "worker"}
+	for _, domain := range []string{"access", "backup", "https", "image", "network", "release", "status", "storage", "task"} {
+		parents, listed["internal/core/"+domain] = append(parents, "core/"+domain), true
+	}
+	for _, parent := range parents {
 		entries, _ := os.ReadDir(filepath.Join("internal", parent))
 		for _, e := range entries {
 			if dir := filepath.Join("internal", parent, e.Name()); e.IsDir() && e.Name() != "testdata" && !listed[dir] {

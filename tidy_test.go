@@ -36,7 +36,7 @@ var forbidden = map[string][]string{
 	"control/ops": {"worker", "edge", "node", "cmd", "control/dispatcher", "control/ca", "control/logbroker"},
 	"core/model":  {"control", "worker", "platform", "edge", "node", "cmd", "core/"},
 	"core/store": {
-		"control", "worker", "platform", "edge", "node", "cmd", "core/orch", "core/sched", "core/alloc", "core/lifecycle", "core/pki",
+		"control", "worker", "platform", "edge", "node", "cmd", "core/task/orch", "core/task/sched", "core/network/alloc", "core/task/lifecycle", "core/access/pki",
 	},
 	"worker/runtime":      {"control", "edge", "node", "cmd", "worker/agent", "worker/dataplane"},
 	"worker/dataplane":    {"control", "edge", "node", "cmd", "worker/agent"},

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/rescue"
+	"github.com/skep-dev/skep/internal/core/backup/diagnosis"
 )
 
 // SkepBinary returns the path of the program under test: bin/skep, or skep in the directory SKEP_BIN, which is how
@@ -72,7 +72,7 @@ func (s *Swarm) WantNetCheckClean(t *testing.T, m string) {
 }
 
 // RecoveryFacts runs `skep recover` on a node's data root, with an unlock key unless that is empty.
-func (s *Swarm) RecoveryFacts(t *testing.T, node, key string) rescue.Facts {
+func (s *Swarm) RecoveryFacts(t *testing.T, node, key string) diagnosis.Facts {
 	t.Helper()
 	args := []string{"recover", "--json", filepath.Join(s.Node(t, node).Dir, "data")}
 	if key != "" {
@@ -82,7 +82,7 @@ func (s *Swarm) RecoveryFacts(t *testing.T, node, key string) rescue.Facts {
 		}
 		args = append(args, "--unlock-key", file)
 	}
-	var f rescue.Facts
+	var f diagnosis.Facts
 	if err := json.Unmarshal([]byte(Run(t, SkepBinary(t), args...)), &f); err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/core/logs"
+	"github.com/skep-dev/skep/internal/core/task/logs"
 	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/platform/programs"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 )
 
 // TestESP is the counterpart of TestEncryption for kernels with ESP. The leader chooses ESP, requests pass in both

@@ -22,7 +22,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 // TestCA rotates the root certificate of a swarm under a running service: with all nodes up, with one down, with one

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 )
 
 // TestBackupAll covers a stack without labels, and reads the result with restic alone.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
 )
 
 // routedSwarm is a swarm with HTTPS and the overlay network front, and a client of the router of one node.

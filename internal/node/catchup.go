@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/enroll"
 	"github.com/skep-dev/skep/internal/platform/keystore"
 )

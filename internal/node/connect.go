@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/node/discovery"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )

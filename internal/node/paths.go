@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/access/grants"
 )
 
 // daemonPaths returns the directories, files and sockets that give control of this daemon.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
 )
 
 // automationInvariants is the state of the checkers of an automated application.

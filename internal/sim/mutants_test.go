@@ -16,7 +16,7 @@ var mutantsFlag = flag.Bool("mutants", false, "build the swarm with each fix rev
 // edit replaces a text in a file of the repository.
 type edit struct{ file, from, to string }
 
-var stoppedCompletes = edit{"core/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}
+var stoppedCompletes = edit{"core/task/lifecycle/exit.go", "case x.Error == NodeShutDown:", "case false:"}
 
 // A mutant reverts one fix. Want is part of what a checker then reports.
 type mutant struct {
@@ -26,17 +26,17 @@ type mutant struct {
 
 // rolloutMutants remove one rule of rollouts each. TestRandomReleases in the package releases detects them.
 var rolloutMutants = []mutant{
-	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case volumespec.Stays(labels) &&", "case false &&"}}},
-	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= workload.MinReady(labels) &&", "case false &&"}}},
-	{"scaling down", "served and was removed", []edit{{"core/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
+	{"stay", "with skep.stay was taken out", []edit{{"core/task/orch/availability.go", "case volumespec.Stays(labels) &&", "case false &&"}}},
+	{"min-ready", "ready while others are down", []edit{{"core/task/orch/availability.go", "case a.ready <= workload.MinReady(labels) &&", "case false &&"}}},
+	{"scaling down", "served and was removed", []edit{{"core/task/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
 	{"parallelism", "was taken out of service beside", []edit{
-		{"core/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"},
-		{"core/orch/update.go", "free = int(p)", "_ = p"},
+		{"core/task/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"},
+		{"core/task/orch/update.go", "free = int(p)", "_ = p"},
 	}},
-	{"failed slots first", "which has failed", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
+	{"failed slots first", "which has failed", []edit{{"core/task/orch/retry.go", "return s.running() && (", "return false && ("}}},
 	{"stable target", "the automatic rollback has chosen", []edit{
 		{"control/versions/replace.go", "(same || !displacesPrevious(record, s, sameTemplate))", "same"},
-		{"core/orch/rollout.go", " || w.rollouts.GetPrevious() == rollout.VerdictFailed", ""},
+		{"core/task/orch/rollout.go", " || w.rollouts.GetPrevious() == rollout.VerdictFailed", ""},
 	}},
 	{"secrets in use", "which was removed", []edit{
 		{"control/versions/references.go", "	if len(users) == 0 {\n		return nil", "	if true {\n		return nil"},
@@ -44,29 +44,29 @@ var rolloutMutants = []mutant{
 	{"scaling keeps a pause", "has changed the rollout", []edit{
 		{"control/versions/replace.go", "; same || rollout.PausedByFailure", "; true || rollout.PausedByFailure"},
 	}},
-	{"monitoring", "is stable", []edit{{"core/orch/monitor.go", "return start.Add(w.monitor())", "return start"}}},
+	{"monitoring", "is stable", []edit{{"core/task/orch/monitor.go", "return start.Add(w.monitor())", "return start"}}},
 }
 
 // volumeMutants remove one mechanism of volumes each. TestRandomVolumes in the package storage detects them.
 var volumeMutants = []mutant{
 	{"protection", "starts without its write", []edit{
-		{"core/volumes/choose.go", "taken.required = q.protected || waitsWithPeer", "taken.required = false && waitsWithPeer"},
+		{"core/storage/volumes/choose.go", "taken.required = q.protected || waitsWithPeer", "taken.required = false && waitsWithPeer"},
 	}},
 	{"tasks follow", "to the protected volume", []edit{
-		{"core/volumes/choose.go", "if hasReplicas && !anyOn(", "if true || hasReplicas && !anyOn("},
+		{"core/storage/volumes/choose.go", "if hasReplicas && !anyOn(", "if true || hasReplicas && !anyOn("},
 	}},
 	{"state restore", "starts without", []edit{{"control/statebackup/volumes.go", "err := volumes.MarkRestored(tx, random);", "err := error(nil);"}}},
-	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
-	{"status", "copies of", []edit{{"core/volumes/findings.go", "rs.splits(r), rs.unused(r)", "rs.unused(r)"}}},
-	{"last copy", "has the last copy", []edit{{"core/standby/lastcopy.go", " || !model.NodeReady(s.Node(source.GetNodeId()))", " || !model.NodeReady(s.Node(b.GetNodeId()))"}}},
-	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
+	{"rename", "which was removed", []edit{{"core/storage/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
+	{"status", "copies of", []edit{{"core/storage/volumes/findings.go", "rs.splits(r), rs.unused(r)", "rs.unused(r)"}}},
+	{"last copy", "has the last copy", []edit{{"core/storage/standby/lastcopy.go", " || !model.NodeReady(s.Node(source.GetNodeId()))", " || !model.NodeReady(s.Node(b.GetNodeId()))"}}},
+	{"late backup", "is in no backup", []edit{{"core/status/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 
 // teamMutants remove one guard between teams each. TestRandomTeams in the package teams detects them.
 var teamMutants = []mutant{
 	{"ports", "answers at the port", []edit{{"control/admission/claims.go", "if !c.Scope.Holds(model.NameOf(rival.Holder)) {", "if false {"}}},
 	{"addresses", "shop sees", []edit{{"control/admission/claims.go", "if missing == 0 {", "if true {"}}},
-	{"images", "has the task", []edit{{"core/claims/claims.go", `if !strings.Contains(image, "@") {`, "if false {"}}},
+	{"images", "has the task", []edit{{"core/access/claims/claims.go", `if !strings.Contains(image, "@") {`, "if false {"}}},
 	{"inputs", "has changed the secret", []edit{{"control/admission/chain.go", "eachEvent(checkInputs),", ""}}},
 }
 
@@ -75,25 +75,25 @@ var teamMutants = []mutant{
 var unitMutants = []mutant{
 	{"an exited task does not run", "--- FAIL", []edit{{"worker/agent/exit.go", "if !ok || !c.State.Running {", "if ok || !ok {"}}},
 	{"a wait fails after a rollback", "--- FAIL", []edit{
-		{"core/verdict/rollout.go", "return j.byRollback(next), true", "return Verdict{}, false"},
+		{"core/release/verdict/rollout.go", "return j.byRollback(next), true", "return Verdict{}, false"},
 	}},
-	{"a new spec replaces a run", "--- FAIL", []edit{{"core/runs/decide.go", "== Running && d.outdated() &&", "== Running && false &&"}}},
+	{"a new spec replaces a run", "--- FAIL", []edit{{"core/task/jobs/decide.go", "== Running && d.outdated() &&", "== Running && false &&"}}},
 }
 
 // mutants are detected by TestRandomSafety.
 var mutants = []mutant{
 	{"one writer", "one writer:", []edit{
-		{"core/orch/start.go", "|| w.onlyWriter(s, i)", "|| true"},
+		{"core/task/orch/start.go", "|| w.onlyWriter(s, i)", "|| true"},
 		{"worker/agent/writer.go", "if sameSlot && !startsBeside(task, other) {", "if false && sameSlot {"},
 	}},
-	{"fence", "two tasks of the fenced slot", []edit{{"core/orch/start.go", "if !w.expired(t) {", "if !w.nodeLost(t) {"}}},
+	{"fence", "two tasks of the fenced slot", []edit{{"core/task/orch/start.go", "if !w.expired(t) {", "if !w.nodeLost(t) {"}}},
 	{
 		"wait for the volume's node", "no empty volume:",
-		[]edit{{"core/sched/home.go", "const OutageLimit = time.Minute", "const OutageLimit = 0"}},
+		[]edit{{"core/task/sched/home.go", "const OutageLimit = time.Minute", "const OutageLimit = 0"}},
 	},
 	{"a replacement stays", "no empty volume:", []edit{
-		{"core/orch/unreachable.go", "w.diverged(s, same[0], newest) {", "false && w.diverged(s, same[0], newest) {"},
-		{"core/orch/unreachable.go", "shutdownDelay = time.Minute", "shutdownDelay = time.Hour"},
+		{"core/task/orch/unreachable.go", "w.diverged(s, same[0], newest) {", "false && w.diverged(s, same[0], newest) {"},
+		{"core/task/orch/unreachable.go", "shutdownDelay = time.Minute", "shutdownDelay = time.Hour"},
 	}},
 	{"a stopped task has not completed", "the global service runs on", []edit{stoppedCompletes}},
 	{"a stopped job has not completed", "the job counts as complete", []edit{
@@ -101,12 +101,12 @@ var mutants = []mutant{
 		{"sim/safety_test.go", "n != len(a.machines) {", "n < 0 {"}, // this checker would fail first
 	}},
 	{"prepare, then switch", "no harmful release:", []edit{
-		{"core/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
+		{"core/task/orch/switch.go", "return state == api.TaskState_READY && w.delayOver(s, fresh)", "return true"},
 	}},
-	{"failed slots first", "no harmful release:", []edit{{"core/orch/retry.go", "return s.running() && (", "return false && ("}}},
-	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/orch/monitor.go", "model.Finished(i.Task) || ", ""}}},
-	{"status of services", "true status:", []edit{{"core/health/health.go", "serviceProblems, updateProblems, ", ""}}},
-	{"status of copies", "true status:", []edit{{"core/health/health.go", "volumeProblems, ", ""}}},
+	{"failed slots first", "no harmful release:", []edit{{"core/task/orch/retry.go", "return s.running() && (", "return false && ("}}},
+	{"exit 0 of a migration", "the migration succeeds", []edit{{"core/task/orch/monitor.go", "model.Finished(i.Task) || ", ""}}},
+	{"status of services", "true status:", []edit{{"core/status/health/health.go", "serviceProblems, updateProblems, ", ""}}},
+	{"status of copies", "true status:", []edit{{"core/status/health/health.go", "volumeProblems, ", ""}}},
 }
 
 // TestMutants shows that the checkers of TestRandomSafety can fail. Without -mutants it only checks that the edits apply.

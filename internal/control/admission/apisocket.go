@@ -5,11 +5,11 @@ import (
 	"path"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -25,7 +25,7 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 	switch {
 	case err != nil && !restores(ctx) && (wasErr == nil || wasErr.Error() != err.Error()):
 		return model.Invalidf("service %s: %v", name, err)
-	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && policy.SameProgram(old.GetSpec(), spec):
+	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && admissionrules.SameProgram(old.GetSpec(), spec):
 		return nil
 	}
 	if err := checkSocketSupport(is, spec); err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 )
 
 func TestLosingAuthLabelsDrawsAWarning(t *testing.T) {

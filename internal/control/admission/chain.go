@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -84,5 +84,5 @@ func eachService(one func(ctx context.Context, s *store.Snapshot, old, service *
 }
 
 func checkQuotas(_ context.Context, tx *store.Tx) error {
-	return limits.Check(tx.Snapshot(), tx.Events())
+	return quotas.Check(tx.Snapshot(), tx.Events())
 }

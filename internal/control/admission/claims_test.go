@@ -11,13 +11,13 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
-	"github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -225,7 +225,7 @@ func TestBudgetOfIdleObjects(t *testing.T) {
 	t.Parallel()
 	s, _, bert := newTeams(t)
 	s.store(func(tx *store.Tx) error {
-		return limits.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "blog", Most: &skepv1.Amounts{Services: new(int64(2)), Configs: new(int64(1))}})
+		return quotas.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "blog", Most: &skepv1.Amounts{Services: new(int64(2)), Configs: new(int64(1))}})
 	})
 	idle := func(spec *api.ServiceSpec) { spec.GetReplicated().Replicas = 0 }
 	s.want(s.create(bert, "blog_a", idle), "")

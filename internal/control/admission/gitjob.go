@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -16,7 +16,7 @@ import (
 // repository. Operators may still scale, restart and remove it.
 func checkGitJob(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	name := model.NameOf(service)
-	if !gitsource.IsJobName(name) || old != nil && policy.SameProgram(old.GetSpec(), service.GetSpec()) {
+	if !gitsource.IsJobName(name) || old != nil && admissionrules.SameProgram(old.GetSpec(), service.GetSpec()) {
 		return nil
 	}
 	who := wire.PrincipalOf(ctx)

@@ -8,14 +8,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/claims"
-	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/claims"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -71,16 +71,16 @@ type hostNeeds struct {
 var errFormerAccess = errors.New("it still has that, so have an admin deploy this change once")
 
 func hostNeedsOf(s *store.Snapshot, within users.Scope, old, spec *api.ServiceSpec) hostNeeds {
-	allowed := policy.AllowanceOf(s, within, spec.GetAnnotations().GetName())
-	setting := policy.NeedsAdmin(old, spec, allowed)
+	allowed := admissionrules.AllowanceOf(s, within, spec.GetAnnotations().GetName())
+	setting := admissionrules.NeedsAdmin(old, spec, allowed)
 	if setting == "" {
 		return hostNeeds{}
 	}
 	stack := granteeOf(s, within, spec)
 	missing := grantable(s, allowed.Missing(stack, spec))
 	allowed.Grants = allowed.Grants.With(missing...)
-	if remaining := policy.NeedsAdmin(old, spec, allowed); remaining != "" {
-		if policy.NeedsAdmin(nil, spec, allowed) == "" {
+	if remaining := admissionrules.NeedsAdmin(old, spec, allowed); remaining != "" {
+		if admissionrules.NeedsAdmin(nil, spec, allowed) == "" {
 			return hostNeeds{setting: remaining, obstacle: errFormerAccess}
 		}
 		return hostNeeds{setting: remaining}

@@ -13,13 +13,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -155,7 +155,7 @@ func TestGrantsAreCheckedAgainstTheSwarm(t *testing.T) {
 	s.want(s.grant("blog", "mount", "/data"), "symbolic link")
 	s.want(s.grant("shop", "volume", "blog_data"), "belongs to stack blog")
 	s.want(s.grant("shop", "volume", "wiki_data"), "")
-	if got := policy.OpenInputs(s.state.View(), fixture.Spec("agent", mounts("/data/shop/bin", "wiki_data"))); len(got) != 2 {
+	if got := admissionrules.OpenInputs(s.state.View(), fixture.Spec("agent", mounts("/data/shop/bin", "wiki_data"))); len(got) != 2 {
 		t.Errorf("an admin's service gets the warnings %q", got)
 	}
 

@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/kinds"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -32,7 +32,8 @@ func checkInputs(ctx context.Context, s *store.Snapshot, e model.Event) error {
 	name := model.NameOf(e.New)
 	mayChange := func(spec *api.ServiceSpec) bool {
 		a := spec.GetAnnotations()
-		return len(policy.HostAccess(spec, policy.AllowanceOf(s, access.Scope, a.GetName()))) == 0 && access.Covers(apigrant.Of(a))
+		hostAccess := admissionrules.HostAccess(spec, admissionrules.AllowanceOf(s, access.Scope, a.GetName()))
+		return len(hostAccess) == 0 && access.Covers(apigrant.Of(a))
 	}
 	for service := range s.Whole().Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
@@ -74,10 +75,10 @@ func consumes(spec *api.ServiceSpec, o model.Object) bool {
 
 // inputWarnings warns of what a team can change for a privileged service without changing the service.
 func inputWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
-	if old != nil && policy.SameProgram(old, spec) {
+	if old != nil && admissionrules.SameProgram(old, spec) {
 		return nil
 	}
-	for _, text := range policy.OpenInputs(s, spec) {
+	for _, text := range admissionrules.OpenInputs(s, spec) {
 		list = append(list, fmt.Sprintf("service %s %s", spec.GetAnnotations().GetName(), text))
 	}
 	return list

@@ -6,8 +6,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 type oneOffKey struct{}
@@ -25,11 +25,11 @@ func checkJob(ctx context.Context, _ *store.Snapshot, old, service *api.Service)
 		ctx.Value(oneOffKey{}) == nil && (is != "" || workload.HasRuns(old.GetSpec())) {
 		return model.Invalidf("service %s: label %s cannot be set or changed: use `skep run SERVICE -- COMMAND`", name, workload.RunLabel)
 	}
-	err := runs.Check(spec)
+	err := jobs.Check(spec)
 	if err == nil || restores(ctx) {
 		return nil
 	}
-	if stored := runs.Check(old.GetSpec()); stored != nil && stored.Error() == err.Error() {
+	if stored := jobs.Check(old.GetSpec()); stored != nil && stored.Error() == err.Error() {
 		return nil
 	}
 	return model.Invalidf("service %s: %v", name, err)
@@ -37,7 +37,7 @@ func checkJob(ctx context.Context, _ *store.Snapshot, old, service *api.Service)
 
 // cronjobWarnings translates the labels of the add-on swarm-cronjob.
 func cronjobWarnings(spec *api.ServiceSpec) []string {
-	if advice := runs.CronjobAdvice(spec.GetAnnotations().GetLabels()); advice != "" {
+	if advice := jobs.CronjobAdvice(spec.GetAnnotations().GetLabels()); advice != "" {
 		return []string{"service " + spec.GetAnnotations().GetName() + ": " + advice}
 	}
 	return nil

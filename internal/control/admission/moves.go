@@ -6,16 +6,16 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/moves"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/rebalance"
 )
 
 // checkMoves refuses the labels for moves and canaries on services that they cannot work for. A fault that is already
@@ -54,7 +54,7 @@ func unsuitable(service *api.Service) string {
 			return "label " + key + " applies only to replicated services: remove it"
 		}
 	}
-	if why := moves.Stateful(spec); why != "" && a.GetLabels()[workload.RebalanceLabel] == "true" {
+	if why := rebalance.Stateful(spec); why != "" && a.GetLabels()[workload.RebalanceLabel] == "true" {
 		return "label " + workload.RebalanceLabel + " would never move a task, because " + why + ": remove the label"
 	}
 	if a.GetLabels()[workload.RollbackLabel] != "" && stackname.FromLabel(a) == "" {

@@ -6,20 +6,20 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/logins"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // Privilege names a setting that lets a service do more than the operators of its stack, or returns "".
 func Privilege(s *store.Snapshot, spec *api.ServiceSpec) string {
 	a := spec.GetAnnotations()
-	if settings := policy.HostAccess(spec, policy.AllowanceOf(s, users.Scope{}, a.GetName())); len(settings) > 0 {
+	if settings := admissionrules.HostAccess(spec, admissionrules.AllowanceOf(s, users.Scope{}, a.GetName())); len(settings) > 0 {
 		return settings[0]
 	}
 	if !apigrant.Of(a).Within(a.GetName()) {

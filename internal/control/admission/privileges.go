@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -45,7 +45,7 @@ func checkNetworkPrivileges(ctx context.Context, s *store.Snapshot, e model.Even
 		return nil
 	}
 	driver := n.GetSpec().GetDriverConfig()
-	by := policy.NetworkNeedsAdmin(driver.GetName(), driver.GetOptions(), n.GetSpec().GetNetwork() != "")
+	by := admissionrules.NetworkNeedsAdmin(driver.GetName(), driver.GetOptions(), n.GetSpec().GetNetwork() != "")
 	who := wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)
 	if err != nil || by == "" || access.Role >= users.Admin {
@@ -60,11 +60,11 @@ func checkUnclassified(ctx context.Context, s *store.Snapshot, e model.Event) er
 	var fields []string
 	switch o := e.New.(type) {
 	case *api.Network:
-		fields = policy.UnclassifiedFields(o.GetSpec())
+		fields = admissionrules.UnclassifiedFields(o.GetSpec())
 	case *api.Secret:
-		fields = policy.UnclassifiedFields(o.GetSpec())
+		fields = admissionrules.UnclassifiedFields(o.GetSpec())
 	case *api.Config:
-		fields = policy.UnclassifiedFields(o.GetSpec())
+		fields = admissionrules.UnclassifiedFields(o.GetSpec())
 	}
 	if len(fields) == 0 {
 		return nil

@@ -5,7 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
 
 // checkSecretVariables refuses a change that leaves a secret variable without its secret, or its value in the spec. An

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 

@@ -8,12 +8,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/follow"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Complete changes a spec to what is stored for the caller: with its team's task limits and the image that it has
@@ -23,7 +23,7 @@ func Complete(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec
 		teams.Of(s).FillLimits(old, spec)
 	}
 	if !IsRestoring(ctx) {
-		follow.KeepImage(old, spec)
+		autoupdate.KeepImage(old, spec)
 	}
 	return restrictNames(ctx, s, old, spec)
 }
@@ -70,10 +70,10 @@ func checkSecretDriver(ctx context.Context, s *store.Snapshot, e model.Event) er
 	if err != nil {
 		return err
 	}
-	rules := policy.Of(s)
+	rules := admissionrules.Of(s)
 	if team := rules.Teams.Team(a.GetName()); v != nil && !slices.Contains(team.GetSecretDrivers(), driver) {
 		return model.Errorf(model.Denied, "secret %s: user %s may not use the secret driver %s: have an admin create the secret, "+
 			"or allow the driver (skep team set %s --secret-driver %[3]s)", a.GetName(), v.User, driver, cmp.Or(team.GetName(), "TEAM"))
 	}
-	return policy.Refusal(a.GetName(), rules.CheckSecret(a))
+	return admissionrules.Refusal(a.GetName(), rules.CheckSecret(a))
 }

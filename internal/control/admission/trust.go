@@ -6,10 +6,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/trust"
 )
 
 // checkTrust rejects a service whose image lacks a required signature. old is nil for a new service.
@@ -20,7 +20,7 @@ func checkTrust(_ context.Context, s *store.Snapshot, old, service *api.Service)
 		return nil
 	}
 	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
-		if why := trust.Refuses(s, spec.GetAnnotations().GetName(), image); why != "" {
+		if why := signatures.Refuses(s, spec.GetAnnotations().GetName(), image); why != "" {
 			return model.Errorf(model.Denied, "service %s: %s", spec.GetAnnotations().GetName(), why)
 		}
 	}

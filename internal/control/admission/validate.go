@@ -8,13 +8,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
 
 const (

@@ -8,21 +8,21 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/hostdirs"
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -32,7 +32,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []warning.Warning {
 	return slices.Concat(
 		warning.List(warning.Label, labels.ServiceWarnings(spec)...),
 		warning.List(warning.Network, ports.AbsentWarnings(s, spec)...),
-		warning.List(warning.Policy, policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec))...),
+		warning.List(warning.Policy, admissionrules.Warnings(spec.GetAnnotations().GetName(), admissionrules.Of(s).Check(old, spec))...),
 		warning.List(warning.Policy, swarmpolicy.Warnings(s, spec)...),
 		warning.List(warning.Policy, inputWarnings(s, old, spec)...),
 		warning.List(warning.Label, cronjobWarnings(spec)...),

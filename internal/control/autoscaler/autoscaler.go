@@ -2,7 +2,7 @@
 //
 // It runs on the leader, and does nothing until a sample or a router's report arrives. The goroutine of Run makes all
 // decisions and writes; the other methods are safe for concurrent use. Only the replica count is stored. Package
-// core/autoscale decides, and control/sampler measures.
+// core/task/autoscale decides, and control/sampler measures.
 package autoscaler
 
 import (
@@ -21,9 +21,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
-	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
 )
 
 // Config configures an Autoscaler. Only Registerer is optional.

@@ -2,7 +2,7 @@
 // from joining and renewing nodes, and signs them on the leader.
 //
 // Its state is the replicated state: a request is a field of the node object, and the
-// signing loop writes the certificate there. Package core/pki defines the certificates' contents.
+// signing loop writes the certificate there. Package core/access/pki defines the certificates' contents.
 package ca
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/cfssl"
 	"github.com/skep-dev/skep/internal/platform/wire"

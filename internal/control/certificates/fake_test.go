@@ -21,7 +21,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 const (

@@ -3,8 +3,8 @@ package certificates
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/https/certs"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 )
 
 // Metrics returns a collector that reads the state at scrape time, with the same result on every manager.

@@ -14,8 +14,8 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/https/certs"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 

@@ -1,5 +1,5 @@
-// Package deployer runs the deployments of stacks on the leader. It calls core/deployplan whenever a stack or its tasks
-// change, stores the result, and has services written as the user who has submitted them.
+// Package deployer runs the deployments of stacks on the leader. It calls core/release/deployplan whenever a stack or
+// its tasks change, stores the result, and has services written as the user who has submitted them.
 //
 // It decides nothing itself. Its only state is the deployplan.Memory of each deployment, which a new leader does without.
 package deployer
@@ -18,9 +18,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/deployplan"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployplan"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )

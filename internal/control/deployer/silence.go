@@ -5,7 +5,7 @@ import (
 	"crypto/rand"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -13,7 +13,8 @@ import (
 // silenceLimit is how long a client may not report before its deployment counts as interrupted.
 const silenceLimit = time.Minute
 
-// awaitClient ends the summary of a client that falls silent before it has submitted its deployment, unless ctx ends first.
+// awaitClient ends the summary of a client that falls silent before it has submitted its deployment, unless ctx ends
+// first.
 func (d Deployer) awaitClient(ctx context.Context, j job) {
 	for left := silenceLimit; backoff.Sleep(ctx, left) == nil; {
 		if left = silenceLimit - time.Since(d.Logs.LastAppend(j.stack, j.summaryID)); left > 0 {

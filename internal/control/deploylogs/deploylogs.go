@@ -1,7 +1,7 @@
 // Package deploylogs stores the logs of deployments on a manager's disk. They never enter the raft log. Each is encrypted
 // with the key in its summary, and stays on the manager that was the leader; a later leader reads it through a tunnel.
 //
-// A Store owns its directory, and is safe for concurrent use. What a log keeps is left to core/deployments.
+// A Store owns its directory, and is safe for concurrent use. What a log keeps is left to core/release/deployments.
 package deploylogs
 
 import (
@@ -25,7 +25,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
 

@@ -12,13 +12,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/image/logins"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 )
 
 // maxChanges bounds the changes in one message; further ones go into the next.
@@ -229,7 +229,7 @@ func (a *assigned) apply(view *store.Snapshot, events []model.Event) []*api.Assi
 				changes = append(changes, a.release(task.GetId())...)
 			}
 			if old == nil || !sameButStatus(old, task) || task.GetStatus().GetState() == api.TaskState_ASSIGNED {
-				changes = append(changes, updateTask(containeropt.Hardened(trust.Given(view, logins.Given(view, task)))))
+				changes = append(changes, updateTask(containeropt.Hardened(signatures.Given(view, logins.Given(view, task)))))
 			}
 		}
 	}
@@ -255,7 +255,7 @@ func (a *assigned) add(view *store.Snapshot, task *api.Task) []*api.AssignmentCh
 		}
 	}
 	a.tasks[task.GetId()] = true
-	return append(changes, updateTask(containeropt.Hardened(trust.Given(view, logins.Given(view, task)))))
+	return append(changes, updateTask(containeropt.Hardened(signatures.Given(view, logins.Given(view, task)))))
 }
 
 // secret returns the secret that a task gets for a reference, or nil if there is none, in which case

@@ -3,7 +3,7 @@ package dispatcher
 import (
 	"context"
 
-	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/network/netmap"
 )
 
 // uptake is the last change of network keys, and the nodes that have not programmed it.

@@ -14,9 +14,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/https/routemap"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netmap"
-	"github.com/skep-dev/skep/internal/core/routemap"
+	"github.com/skep-dev/skep/internal/core/network/netmap"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 

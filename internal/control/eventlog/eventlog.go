@@ -1,4 +1,4 @@
-// Package eventlog writes the event timeline. Package core/timeline derives and stores the events.
+// Package eventlog writes the event timeline. Package core/status/timeline derives and stores the events.
 //
 // Every manager derives the events of each change, and holds them in memory until the stored timeline covers them. Only
 // the leader writes, so its successor adds what it had not written yet, and nothing twice. The leader also evaluates the
@@ -18,8 +18,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 const (

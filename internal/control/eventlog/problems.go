@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/timeline"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 )
 
 const (

@@ -1,5 +1,5 @@
 // Package follower is the leader's controller for services that follow the tag of their image. It runs the decider of
-// core/follow, asks the registries, and writes updates through admission control like those of users.
+// core/image/autoupdate, asks the registries, and writes updates through admission control like those of users.
 //
 // The goroutine of Run owns all state of a term, which is rebuilt from the store. A swarm without such services has no
 // timer.
@@ -27,13 +27,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
-	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/logins"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -53,7 +53,7 @@ const (
 type Registry interface {
 	// Digest returns the digest that a tag names, without fetching the manifest.
 	Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
-	// Manifests returns the digests in the index of an image, as follow.Manifests. Registries count that as a pull.
+	// Manifests returns the digests in the index of an image, as autoupdate.Manifests. Registries count that as a pull.
 	Manifests(ctx context.Context, ref string, auth *registry.AuthConfig) (map[string][]string, error)
 	// Signatures returns the unverified signatures of an image that is named with its digest.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
@@ -74,7 +74,7 @@ type Follower struct {
 	cfg    Config
 	checks *prometheus.CounterVec
 	// manifests are those of the images that were compared, by name with digest. Only Run uses them.
-	manifests map[string]follow.Manifests
+	manifests map[string]autoupdate.Manifests
 }
 
 // New returns a Follower and registers its metrics.
@@ -83,7 +83,7 @@ func New(cfg Config) *Follower {
 		cfg.Clock = time.Now
 	}
 	metrics := promauto.With(cfg.Registerer)
-	return &Follower{cfg: cfg, manifests: map[string]follow.Manifests{}, checks: metrics.NewCounterVec(prometheus.CounterOpts{
+	return &Follower{cfg: cfg, manifests: map[string]autoupdate.Manifests{}, checks: metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "skep_follow_checks_total", Help: "The checks of services' image tags by this leader.",
 	}, []string{"result"})}
 }
@@ -107,7 +107,7 @@ func (f *Follower) Run(ctx context.Context) error {
 func concerned(s *store.Snapshot) map[string]bool {
 	ids := map[string]bool{}
 	for service := range s.Services() {
-		if follow.Follows(service.GetSpec()) {
+		if autoupdate.Follows(service.GetSpec()) {
 			ids[service.GetId()] = true
 		}
 	}
@@ -142,8 +142,8 @@ func await(ctx context.Context, cursor *replica.Cursor, ids map[string]bool, wak
 		for _, e := range events {
 			old, _ := e.Old.(*api.Service)
 			service, _ := e.New.(*api.Service)
-			if (follow.Follows(old.GetSpec()) || follow.Follows(service.GetSpec())) &&
-				(follow.Busy(old) != follow.Busy(service) || !proto.Equal(old.GetSpec(), service.GetSpec())) {
+			if (autoupdate.Follows(old.GetSpec()) || autoupdate.Follows(service.GetSpec())) &&
+				(autoupdate.Busy(old) != autoupdate.Busy(service) || !proto.Equal(old.GetSpec(), service.GetSpec())) {
 				ids[e.ID()], due = true, true
 			}
 		}
@@ -179,7 +179,7 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 	var checks []check
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		service := s.Service(id)
-		plan := follow.Decide(s, service, clock)
+		plan := autoupdate.Decide(s, service, clock)
 		if records[id] = plan.Record; plan.Record == nil {
 			delete(ids, id)
 			continue
@@ -257,14 +257,14 @@ func (f *Follower) same(ctx context.Context, s *store.Snapshot, c check, image s
 			return false, nil
 		}
 	}
-	return follow.Same(s, c.service, f.manifests[running], f.manifests[image]), nil
+	return autoupdate.Same(s, c.service, f.manifests[running], f.manifests[image]), nil
 }
 
 // apply updates a service if its answer calls for that, and notes the outcome in its record. It fails if the service has
 // changed meanwhile, or if the leader cannot write.
 func (f *Follower) apply(ctx context.Context, s *store.Snapshot, c check, clock time.Time) error {
 	a, name := c.answer, model.NameOf(c.service)
-	image := follow.Answer(s, c.service, c.record, clock, a.digest, a.err)
+	image := autoupdate.Answer(s, c.service, c.record, clock, a.digest, a.err)
 	result := "unchanged"
 	if image != "" {
 		if same, err := f.same(ctx, s, c, image); err != nil {
@@ -274,7 +274,7 @@ func (f *Follower) apply(ctx context.Context, s *store.Snapshot, c check, clock 
 		}
 	}
 	if image != "" {
-		if len(trust.Required(s, name, image)) > 0 && !a.fetched {
+		if len(signatures.Required(s, name, image)) > 0 && !a.fetched {
 			ask, cancel := context.WithTimeout(ctx, registryTimeout)
 			a.signatures, a.signaturesErr = f.cfg.Registry.Signatures(ask, image, a.auth)
 			a.fetched = true
@@ -302,14 +302,15 @@ func (f *Follower) apply(ctx context.Context, s *store.Snapshot, c check, clock 
 
 // update gives a service a new image, as an ordinary update.
 func (f *Follower) update(ctx context.Context, c check, image string) error {
-	ctx = wire.WithPrincipal(ctx, &skepv1.Person{Who: follow.Author, Role: users.Admin.String()})
+	ctx = wire.WithPrincipal(ctx, &skepv1.Person{Who: autoupdate.Author, Role: users.Admin.String()})
 	return txn.New(f.cfg.State).Update(ctx, func(tx *store.Tx) error {
 		service := model.Clone(tx.Snapshot().Service(c.service.GetId()))
-		if service == nil || !proto.Equal(service.GetSpecVersion(), c.service.GetSpecVersion()) || follow.Busy(service) {
+		if service == nil || !proto.Equal(service.GetSpecVersion(), c.service.GetSpecVersion()) || autoupdate.Busy(service) {
 			return model.Errorf(model.Conflict, "service %s has changed", model.NameOf(c.service))
 		}
 		if len(c.answer.signatures) > 0 {
-			if err := trust.Keep(tx, rand.Reader, &skepv1.ImageSignatures{Digest: c.answer.digest, Signatures: c.answer.signatures}); err != nil {
+			found := &skepv1.ImageSignatures{Digest: c.answer.digest, Signatures: c.answer.signatures}
+			if err := signatures.Keep(tx, rand.Reader, found); err != nil {
 				return err
 			}
 		}
@@ -325,13 +326,13 @@ func (f *Follower) update(ctx context.Context, c check, image string) error {
 // store writes the records that have changed. A nil record is removed.
 func (f *Follower) store(ctx context.Context, records map[string]*skepv1.FollowRecord) error {
 	s := f.cfg.State.View()
-	maps.DeleteFunc(records, func(id string, r *skepv1.FollowRecord) bool { return proto.Equal(r, follow.Records().Get(s, id)) })
+	maps.DeleteFunc(records, func(id string, r *skepv1.FollowRecord) bool { return proto.Equal(r, autoupdate.Records().Get(s, id)) })
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(records)), batchRecords) {
 		_, err := f.cfg.State.Update(ctx, func(tx *store.Tx) (err error) {
 			for _, id := range ids {
 				if records[id] != nil {
-					err = cmp.Or(err, follow.Records().Put(tx, rand.Reader, id, records[id]))
-				} else if r := follow.Records().Resource(tx.Snapshot(), id); r != nil {
+					err = cmp.Or(err, autoupdate.Records().Put(tx, rand.Reader, id, records[id]))
+				} else if r := autoupdate.Records().Resource(tx.Snapshot(), id); r != nil {
 					err = cmp.Or(err, tx.Remove(model.Resources, r.GetId()))
 				}
 			}

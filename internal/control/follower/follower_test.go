@@ -23,14 +23,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
+	"github.com/skep-dev/skep/internal/core/image/logins"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -150,11 +150,11 @@ func TestOneRequestForEachImageAndLogin(t *testing.T) {
 		for _, name := range names {
 			w.want(name, 2, "")
 		}
-		if who := history.Of(w.state.View(), "blog_web")[0].Who; who != follow.Author {
+		if who := history.Of(w.state.View(), "blog_web")[0].Who; who != autoupdate.Author {
 			t.Errorf("the revision is by %q", who)
 		}
 		w.write(func(tx *store.Tx) error { return tx.Remove(model.Services, "blog_web") })
-		if synctest.Wait(); follow.Records().Get(w.state.View(), "blog_web") != nil {
+		if synctest.Wait(); autoupdate.Records().Get(w.state.View(), "blog_web") != nil {
 			t.Error("the record of a removed service is kept")
 		}
 	})
@@ -185,18 +185,18 @@ func TestSignaturesAreRequired(t *testing.T) {
 		must(err)
 		der, err := x509.MarshalPKIXPublicKey(key.Public())
 		must(err)
-		keys, err := trust.ParseKeys("ci", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+		keys, err := signatures.ParseKeys("ci", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 		must(err)
 		payload := fmt.Appendf(nil, `{"critical":{"type":"cosign container image signature","image":{"docker-manifest-digest":%q}}}`, digest(2))
 		sum := sha256.Sum256(payload)
 		signed, err := ecdsa.SignASN1(rand.Reader, key, sum[:])
 		must(err)
-		signature, err := trust.ParseSimple(payload, base64.StdEncoding.EncodeToString(signed))
+		signature, err := signatures.ParseSimple(payload, base64.StdEncoding.EncodeToString(signed))
 		must(err)
 
 		w := newSwarm(t, "web")
 		w.write(func(tx *store.Tx) error {
-			return trust.SetRules(tx, rand.Reader, []*skepv1.TrustRule{{Images: "registry.example/web", Keys: keys}})
+			return signatures.SetRules(tx, rand.Reader, []*skepv1.TrustRule{{Images: "registry.example/web", Keys: keys}})
 		})
 		w.hour(func() { w.digest = digest(2) })
 		w.want("web", 1, "the update was refused")

@@ -13,14 +13,14 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
-	"github.com/skep-dev/skep/internal/core/runs"
-	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/sched"
 )
 
 // maxExplained limits the tasks in one explanation; the newest are the most informative.
@@ -100,7 +100,7 @@ func waiting(t *api.Task) bool {
 func notes(s *store.Snapshot, service *api.Service, lacking map[string]bool, observed *skepv1.Observations) []string {
 	list := health.Notes(health.Input{State: s, Observed: observed}, service, nowOf(observed))
 	return slices.Concat(list, canaryNotes(s, service), moveNotes(s, service, nowOf(observed)),
-		runs.Notes(s, service), follow.Notes(s, service, nowOf(observed)),
+		jobs.Notes(s, service), autoupdate.Notes(s, service, nowOf(observed)),
 		quotas.Notes(s, service), defaults.Notes(s, service), policies.Notes(s, service),
 		routeNotes(s, service), machineNotes(s, service, lacking))
 }

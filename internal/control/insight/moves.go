@@ -9,12 +9,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/moves"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/rebalance"
 )
 
 // moveNotes explains the tasks of a service that are to move, and its labels for rebalancing and affinity.
@@ -35,14 +35,14 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 			model.SlotName(t), model.NodeName(s.Node(t.GetNodeId())), cause, why.Text))
 	}
 	rules := affinity.Of(s)
-	for _, v := range moves.Violations(s, rules, service) {
+	for _, v := range rebalance.Violations(s, rules, service) {
 		if workload.MoveTo(v.Task) == "" {
 			tasks = append(tasks, fmt.Sprintf("task %s %s, and does not move, because %s", model.SlotName(v.Task), v.Text,
 				cmp.Or(v.Fixed, "no other node accepts it")))
 		}
 	}
 	slices.Sort(tasks)
-	return slices.Concat(tasks[:min(len(tasks), health.MaxNamed)], moves.Notes(s, rules, service),
+	return slices.Concat(tasks[:min(len(tasks), health.MaxNamed)], rebalance.Notes(s, rules, service),
 		partnerNote("runs only on nodes with ", rules[service.GetId()].With),
 		partnerNote("never shares a node with ", rules[service.GetId()].Apart),
 		affinity.Missing(service.GetSpec(), affinity.ExistsIn(s)))

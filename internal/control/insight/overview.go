@@ -11,11 +11,12 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/upgrade"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// adminProblems returns the problems that this package finds in addition to core/health, for the user that ctx names.
+// adminProblems returns the problems that this package finds in addition to core/status/health, for the user that ctx
+// names.
 func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
 	return slices.Concat(signatures.Problems(s, s.Services()), accounts.Problems(ctx, s))
 }

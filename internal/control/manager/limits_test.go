@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -20,7 +20,7 @@ func TestStoppingTasksCount(t *testing.T) {
 	run(t, 2, func(s *swarm) {
 		four := int64(4)
 		s.update(func(tx *store.Tx) error {
-			return limits.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &four}})
+			return quotas.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &four}})
 		})
 		of := func(id string, replicas uint64, image string) *api.Service {
 			svc := service(replicas, image)

@@ -1,6 +1,6 @@
 // Package manager is what a leader runs: the objects every swarm has, one controller
-// for services and nodes (core/orch and core/alloc), one for placement (core/sched),
-// one for rebalancing and affinity (core/moves), the volume records, the network keys,
+// for services and nodes (core/task/orch and core/network/alloc), one for placement (core/task/sched),
+// one for rebalancing and affinity (core/task/rebalance), the volume records, the network keys,
 // and the roles of nodes.
 //
 // RunTerm is one term of leadership. Each controller is one goroutine that owns its

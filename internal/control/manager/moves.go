@@ -9,10 +9,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/task/rebalance"
 )
 
 // moveInterval is the least time between two decisions about moves, each of which looks at all tasks.
@@ -58,7 +58,7 @@ func (m *Manager) runMoves(ctx context.Context) error {
 		if c.next.IsZero() || c.next.After(now) {
 			continue
 		}
-		plan := moves.Decide(preview.Moves(cursor.Snapshot(), m.clock()),
+		plan := rebalance.Decide(preview.Moves(cursor.Snapshot(), m.clock()),
 			func(id string) time.Time { return cmp.Or(c.available[id], c.began) }, now)
 		m.metrics.deciding.WithLabelValues("moves").Observe(time.Since(now).Seconds())
 		c.next = plan.Wake
@@ -77,7 +77,7 @@ func (c *mover) restart(s *store.Snapshot) {
 	c.labeled, c.began = map[string]bool{}, time.Now()
 	clear(c.available)
 	for service := range s.Services() {
-		if moves.Automatic(service) {
+		if rebalance.Automatic(service) {
 			c.labeled[service.GetId()], c.next = true, c.began.Add(moveInterval)
 		}
 	}
@@ -101,7 +101,7 @@ func (c *mover) note(e model.Event) {
 	switch e.Table {
 	case model.Services:
 		delete(c.labeled, e.ID())
-		if service, _ := e.New.(*api.Service); moves.Automatic(service) {
+		if service, _ := e.New.(*api.Service); rebalance.Automatic(service) {
 			c.labeled[e.ID()], relevant = true, true
 		}
 	case model.Nodes:

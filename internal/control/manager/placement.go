@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/sched"
 )
 
 // proposalsInFlight bounds the entries of one scheduling pass that wait for the log at
@@ -65,7 +65,7 @@ func (m *Manager) runPlacement(ctx context.Context) error {
 func schedulerState(s *store.Snapshot) *sched.State {
 	st := sched.New(s.Nodes(), s.Tasks())
 	follow(st, s)
-	st.Close(s.ClosedNetworks(), reach.RulesIn(s))
+	st.Close(s.ClosedNetworks(), netpolicy.RulesIn(s))
 	st.Trust(untrusted(s), false)
 	st.Volumes(volumes.Locator(s), false)
 	st.Reserve(transfers.Reservations(s, ""))
@@ -76,17 +76,17 @@ func schedulerState(s *store.Snapshot) *sched.State {
 
 // untrusted returns a function that explains why an image must not run, or nil if the swarm requires no signatures.
 func untrusted(s *store.Snapshot) func(service, image string) string {
-	if len(trust.All(s)) == 0 {
+	if len(signatures.All(s)) == 0 {
 		return nil
 	}
-	return func(service, image string) string { return trust.Refuses(s, service, image) }
+	return func(service, image string) string { return signatures.Refuses(s, service, image) }
 }
 
 func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset bool) *sched.State {
 	if reset {
 		return schedulerState(s)
 	}
-	st.Trust(untrusted(s), slices.ContainsFunc(events, trust.Concerns))
+	st.Trust(untrusted(s), slices.ContainsFunc(events, signatures.Concerns))
 	st.Volumes(volumes.Locator(s), slices.ContainsFunc(events, volumes.Concerns))
 	if slices.ContainsFunc(events, transfers.Concerns) {
 		st.Reserve(transfers.Reservations(s, ""))
@@ -100,7 +100,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 			follow(st, s)
 		}
 		if e.Table == model.Networks || e.Table == model.Resources {
-			st.Close(s.ClosedNetworks(), reach.RulesIn(s))
+			st.Close(s.ClosedNetworks(), netpolicy.RulesIn(s))
 		}
 	}
 	return st
@@ -108,7 +108,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 
 // follow passes the swarm-wide policies, defaults and image copies to the scheduler.
 func follow(st *sched.State, s *store.Snapshot) {
-	st.SetRules(policy.Of(s))
+	st.SetRules(admissionrules.Of(s))
 	st.Harden(s.Defaults())
 	st.KeepImages(imagecopies.Digests(s))
 }

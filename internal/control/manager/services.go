@@ -13,22 +13,22 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/claims"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/claims"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/responses"
-	"github.com/skep-dev/skep/internal/core/rollback"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/routes"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/responses"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // services is the controller that reconciles services with their tasks, and evicts tasks from nodes.
@@ -153,16 +153,16 @@ func (c *services) note(e model.Event) {
 			updated.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] {
 			c.enforcePolicies()
 		}
-		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && limits.Applies(c.cursor.Snapshot(), model.NameOf(cmp.Or(e.New, e.Old))) {
+		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && quotas.Applies(c.cursor.Snapshot(), model.NameOf(cmp.Or(e.New, e.Old))) {
 			c.fillNodes()
 			c.admitCanaries()
 		}
 	case model.Resources:
-		c.dirtyServices.push(runs.ServiceOf(e.New))
+		c.dirtyServices.push(jobs.ServiceOf(e.New))
 		if r, ok := e.New.(*api.Resource); ok && r.GetKind() == model.NetPolicyKind || teams.Concerns(e) {
 			c.enforcePolicies()
 		}
-		if limits.Concerns(e) {
+		if quotas.Concerns(e) {
 			c.fillNodes()
 			c.admitCanaries()
 		}
@@ -337,14 +337,14 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
 	v.Tasks = slices.Collect(s.TasksByService(id))
-	v.Commands = runs.FencedCommands(s, service)
+	v.Commands = jobs.FencedCommands(s, service)
 	var edited *api.Service
 	var unserved error
 	if service != nil {
 		if edited, unserved = c.net.Service(service, v.Tasks...); edited != nil {
 			v.Service = edited
 		}
-		v.Runs, v.Protected = runs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
+		v.Runs, v.Protected = jobs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
 		v.KeptSlot, v.Former = volumes.KeptSlot(s, service.GetSpec()), c.removed.tasks(s, model.NameOf(service))
 		v.LacksPayloads = func(t *api.Task) bool {
 			c := t.GetSpec().GetContainer()
@@ -352,15 +352,15 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 				slices.ContainsFunc(c.GetConfigs(), func(r *api.ConfigReference) bool { return s.Config(r.GetConfigId()) == nil })
 		}
 		c.addRoutes(s, service, &v)
-		v.Most = limits.MaxTasks(s, service)
-		v.MostOf = func(spec *api.ServiceSpec) *uint64 { return limits.MaxTasks(s, &api.Service{Id: id, Spec: spec}) }
+		v.Most = quotas.MaxTasks(s, service)
+		v.MostOf = func(spec *api.ServiceSpec) *uint64 { return quotas.MaxTasks(s, &api.Service{Id: id, Spec: spec}) }
 		v.Restored = func() (*api.ServiceSpec, []*skepv1.KeptService) { return rollback.AfterFailedUpdate(s, service) }
 		if onEveryNode(service) {
 			v.TeamNodes = teams.NodesOf(s, service.GetSpec().GetAnnotations().GetName())
 		}
-		if len(limits.Of(s, service.GetSpec().GetAnnotations().GetName())) > 0 {
+		if len(quotas.Of(s, service.GetSpec().GetAnnotations().GetName())) > 0 {
 			v.Headroom = func() *orch.Headroom {
-				turn := limits.HeadroomOf(s, service, c.removed.ids(), b.tasks())
+				turn := quotas.HeadroomOf(s, service, c.removed.ids(), b.tasks())
 				c.held[id] = turn.Passing > 0
 				return turn
 			}
@@ -432,7 +432,7 @@ func (c *services) logUpdateStatus(ctx context.Context, old *api.Service, p mode
 func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *batch) {
 	v := orch.NodeView{
 		Node: s.Node(id), Since: c.began, Services: make(map[string]*api.Service), Closed: make(map[string]bool),
-		Egress: reach.RulesIn(s),
+		Egress: netpolicy.RulesIn(s),
 	}
 	if since, ok := c.nodeSince[id]; ok {
 		v.Since = since

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/status/notify"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 

@@ -1,5 +1,5 @@
-// Package notifier delivers notifications. On the leader, it runs the decider of core/notify for each target, sends the
-// queued messages in order and requests the heartbeat URLs. On every manager, it reports the lack of a leader.
+// Package notifier delivers notifications. On the leader, it runs the decider of core/status/notify for each target,
+// sends the queued messages in order and requests the heartbeat URLs. On every manager, it reports the lack of a leader.
 //
 // The goroutine of Run owns the state of a term, and each target has goroutines only while a request is in flight. A
 // swarm without targets has no timer. Requests of users are served by control/features/notifications.
@@ -26,13 +26,13 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/notify"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/status/notify"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 const (
@@ -181,7 +181,7 @@ func (t *term) urgent(e model.Event) bool {
 		updated, _ := e.New.(*api.Resource)
 		return notify.HasNewVerdict(old, updated)
 	}
-	return runs.BeginsToFail(e)
+	return jobs.BeginsToFail(e)
 }
 
 // evaluate decides for all targets, and starts the requests that are due.

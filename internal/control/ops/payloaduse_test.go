@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -65,8 +65,8 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 				&api.Config{Id: "c", Spec: &api.ConfigSpec{Annotations: &api.Annotations{Name: "conf"}}})...)
 			if c.run {
 				spec, _ := proto.Marshal(old)
-				record := &skepv1.JobRecord{Spec: spec, Runs: []*skepv1.JobRun{{Number: 3, State: runs.Running}}}
-				if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return runs.Put(tx, rand.Reader, "web", record) }); err != nil {
+				record := &skepv1.JobRecord{Spec: spec, Runs: []*skepv1.JobRun{{Number: 3, State: jobs.Running}}}
+				if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return jobs.Put(tx, rand.Reader, "web", record) }); err != nil {
 					t.Fatal(err)
 				}
 			}

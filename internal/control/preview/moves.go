@@ -9,17 +9,18 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/moves"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/placement"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/placement"
+	"github.com/skep-dev/skep/internal/core/task/rebalance"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
+	"github.com/skep-dev/skep/internal/core/task/sched"
 )
 
-// Moves returns the view from which core/moves decides.
-func Moves(s *store.Snapshot, clock time.Time) moves.View {
-	return moves.View{State: s, Clock: clock, Scheduler: func(tasks iter.Seq[*api.Task]) *sched.State { return placement.Scheduler(s, tasks) }}
+// Moves returns the view from which core/task/rebalance decides.
+func Moves(s *store.Snapshot, clock time.Time) rebalance.View {
+	scheduler := func(tasks iter.Seq[*api.Task]) *sched.State { return placement.Scheduler(s, tasks) }
+	return rebalance.View{State: s, Clock: clock, Scheduler: scheduler}
 }
 
 // Waiting returns, by task ID, why the tasks of a service that are to move have not done so yet.

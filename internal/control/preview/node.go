@@ -7,19 +7,19 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/adopted"
-	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/placement"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/release/importpin"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/placement"
 )
 
 // NodeMove is the effect of a node change on one service's tasks on that node.
@@ -54,7 +54,7 @@ type NodeMove struct {
 
 // PlanNode returns, for each service, what would happen to its tasks on a node if the node were updated.
 func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
-	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Egress: reach.RulesIn(s)}
+	v := orch.NodeView{Node: updated, Services: map[string]*api.Service{}, Closed: map[string]bool{}, Egress: netpolicy.RulesIn(s)}
 	there := map[string]int{}
 	for t := range s.TasksByNode(updated.GetId()) {
 		if t.GetDesiredState() > api.TaskState_RUNNING || model.Terminal(t.GetStatus().GetState()) ||
@@ -125,7 +125,7 @@ func newMove(s *store.Snapshot, service *api.Service) *NodeMove {
 	local, optsOut := volumespec.HasLocalVolume(spec.GetTask()), volumespec.OptsOutOfStay(spec.GetAnnotations())
 	m.StartFirst, m.Volumes, m.Disposable = workload.MovesStartFirst(spec), local && !optsOut, local && optsOut
 	remedy := "set the update order to start-first, or add replicas"
-	if most := limits.MaxTasks(s, service); m.StartFirst && most != nil && *most <= spec.GetReplicated().GetReplicas() {
+	if most := quotas.MaxTasks(s, service); m.StartFirst && most != nil && *most <= spec.GetReplicated().GetReplicas() {
 		m.StartFirst, remedy = false, "raise the stack's limit, which has no room for a new task beside the old one"
 	}
 	if least := workload.MinReady(spec.GetAnnotations()); !m.StartFirst && uint64(least) >= max(1, spec.GetReplicated().GetReplicas()) {
@@ -181,7 +181,7 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 			m.Wait++
 			m.Why = why
 			if service := s.Service(heir.GetServiceId()); adoptedspec.Node(service.GetSpec()) == updated.GetId() {
-				m.Pinned = adopted.Explain(s, service, "")
+				m.Pinned = importpin.Explain(s, service, "")
 				continue // a move would be refused
 			}
 			if slot := anchor(s, heir, updated); slot != "" {

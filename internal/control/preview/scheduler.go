@@ -3,9 +3,9 @@ package preview
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/placement"
-	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/placement"
+	"github.com/skep-dev/skep/internal/core/task/sched"
 )
 
 // Refusals returns a function that reports, for an unassigned task, which nodes each scheduler

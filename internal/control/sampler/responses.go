@@ -10,12 +10,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/responses"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/responses"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // Responses reads the recent responses of routed services from all routers, while any router reports a status 5xx for

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 // clockTimeout is how long the leader waits for another manager's time.
@@ -30,7 +30,7 @@ type clocks struct {
 
 // skew returns how far the leader's wall clock, which shows own at now, is ahead of the median.
 func (c clocks) skew(own, now time.Time) time.Duration {
-	return runs.Skew(own.Add(-now.Sub(c.at)), c.others)
+	return jobs.Skew(own.Add(-now.Sub(c.at)), c.others)
 }
 
 // readClocks asks the reachable managers for their time. Those that do not answer are left out.

@@ -1,5 +1,6 @@
 // Package schedules is the leader's controller for scheduled jobs and one-off commands. It runs the decider of
-// core/runs for each job that has changed or is due, and compares the leader's clock with those of the other managers.
+// core/task/jobs for each job that has changed or is due, and compares the leader's clock with those of the other
+// managers.
 //
 // The goroutine of Run owns all state of a term, which is rebuilt from the store. A swarm without such jobs has no
 // timer. Requests of users are served by control/features/jobs.
@@ -22,12 +23,12 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 const (
@@ -139,7 +140,7 @@ func (t *term) markAll() {
 		}
 	}
 	for r := range s.Below(model.JobKind) {
-		t.dirty[runs.ServiceOf(r)] = true
+		t.dirty[jobs.ServiceOf(r)] = true
 	}
 }
 
@@ -156,7 +157,7 @@ func (t *term) note(e model.Event) {
 			t.dirty[o.GetServiceId()] = true
 		}
 	case *api.Resource:
-		if id := runs.ServiceOf(o); id != "" {
+		if id := jobs.ServiceOf(o); id != "" {
 			t.dirty[id] = true
 		}
 	case *api.Node:
@@ -211,7 +212,7 @@ func (t *term) checkClocks(ctx context.Context) {
 	}
 	t.clocks = t.readClocks(ctx)
 	set := t.clocks.own.Sub(old.own.Add(t.clocks.at.Sub(old.at))).Abs() > time.Second
-	wrong := func(c clocks) bool { return c.skew(c.own, c.at).Abs() > runs.MaxSkew }
+	wrong := func(c clocks) bool { return c.skew(c.own, c.at).Abs() > jobs.MaxSkew }
 	if set || wrong(old) || wrong(t.clocks) {
 		for id := range t.jobs {
 			t.dirty[id] = true
@@ -220,14 +221,14 @@ func (t *term) checkClocks(ctx context.Context) {
 }
 
 // decide runs the decider for one job, and records when to run it again.
-func (t *term) decide(s *store.Snapshot, id string) runs.Plan {
+func (t *term) decide(s *store.Snapshot, id string) jobs.Plan {
 	now, clock := time.Now(), t.cfg.Clock().Round(0)
 	j := cmp.Or(t.jobs[id], new(job))
-	newest := runs.Newest(runs.Find(s, id))
+	newest := jobs.Newest(jobs.Find(s, id))
 	if p := (phase{newest.GetNumber(), newest == nil || newest.GetEnded() != nil}); p != j.phase || j.since.IsZero() {
 		j.phase, j.since = p, now
 	}
-	plan := runs.Decide(runs.View{State: s, ServiceID: id, Clock: clock, Skew: t.clocks.skew(clock, now), Since: j.since}, now)
+	plan := jobs.Decide(jobs.View{State: s, ServiceID: id, Clock: clock, Skew: t.clocks.skew(clock, now), Since: j.since}, now)
 	j.wake, t.wake = plan.Wake, model.Earlier(t.wake, plan.Wake)
 	if t.jobs[id] = j; plan.Record == nil {
 		delete(t.jobs, id)
@@ -239,7 +240,7 @@ func (t *term) decide(s *store.Snapshot, id string) runs.Plan {
 // from. It returns how many it has handled.
 func (t *term) write(ctx context.Context, ids []string) (int, error) {
 	ids = ids[:min(len(ids), batchJobs)]
-	var plans []runs.Plan
+	var plans []jobs.Plan
 	s, err := t.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		size := 0
 		for _, id := range ids {
@@ -274,11 +275,11 @@ func (t *term) write(ctx context.Context, ids []string) (int, error) {
 	return len(plans), nil
 }
 
-func (t *term) report(service *api.Service, plan runs.Plan) {
+func (t *term) report(service *api.Service, plan jobs.Plan) {
 	log := t.cfg.Log.With(slog.String("service_id", service.GetId()), slog.String("service", model.NameOf(service)))
 	if run := plan.Ended; run != nil {
-		t.results.WithLabelValues(runs.StateName(run)).Inc()
-		log.Info("run ended", slog.Uint64("run", run.GetNumber()), slog.String("result", runs.StateName(run)))
+		t.results.WithLabelValues(jobs.StateName(run)).Inc()
+		log.Info("run ended", slog.Uint64("run", run.GetNumber()), slog.String("result", jobs.StateName(run)))
 	}
 	if plan.Skipped {
 		t.results.WithLabelValues("skipped").Inc()

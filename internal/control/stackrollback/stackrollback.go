@@ -1,7 +1,7 @@
-// Package stackrollback runs on the leader, and writes the automatic rollbacks of stacks that core/rollback plans: after a
-// service with the label skep.rollback=stack has failed its update, or after a failed commit. A deployment calls Apply
-// itself. The Controller covers all other updates. Its only state is when each stack with that label last changed, which a
-// new leader measures again.
+// Package stackrollback runs on the leader, and writes the automatic rollbacks of stacks that core/release/rollback
+// plans: after a service with the label skep.rollback=stack has failed its update, or after a failed commit. A
+// deployment calls Apply itself. The Controller covers all other updates. Its only state is when each stack with that
+// label last changed, which a new leader measures again.
 package stackrollback
 
 import (
@@ -18,9 +18,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/rollback"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -116,7 +116,8 @@ func Apply(ctx context.Context, tx *store.Tx, stack string, plan *rollback.Plan,
 		if !proto.Equal(service.GetSpec(), step.Service.GetSpec()) {
 			return model.ErrSequence
 		}
-		if err := versions.ReturnToPrevious(tx, service, step, &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}); err != nil {
+		cause := &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}
+		if err := versions.ReturnToPrevious(tx, service, step, cause); err != nil {
 			return err
 		}
 		versions.RunAgain(tx, service)

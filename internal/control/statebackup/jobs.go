@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 // ResetSchedules makes the schedules in a restored state count from now, so that no run is repeated.
 func ResetSchedules(state *api.Snapshot, index uint64, random io.Reader, now time.Time) error {
 	tx := store.Begin(store.Decode(state.GetStore(), index), index, now)
-	if err := runs.Restore(tx, random, now); err != nil {
+	if err := jobs.Restore(tx, random, now); err != nil {
 		return fmt.Errorf("reset the schedules of jobs: %w", err)
 	}
 	if !tx.Empty() {

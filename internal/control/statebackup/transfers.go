@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
 )
 
 // ForgetTransfers removes the moves and restores of volumes from a restored state, so that none is resumed or undone.

@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // Warnings describes the volumes and labels that services lose with the nodes that Adapt removed from a state, and

@@ -8,12 +8,12 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/reruns"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -75,7 +75,7 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	}
 	person := wire.PrincipalOf(ctx)
 	deployment, err := deployments.Record(tx, rand.Reader, deployments.Write{
-		Who: author, Automatic: person == nil || author == follow.Author, Deployment: person.GetDeployment(),
+		Who: author, Automatic: person == nil || author == autoupdate.Author, Deployment: person.GetDeployment(),
 		Rollback: admission.IsRestoring(ctx),
 	})
 	if err != nil {

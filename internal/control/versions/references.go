@@ -7,12 +7,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 // PayloadSpec is what the specs of secrets and configs have in common.
@@ -92,7 +92,7 @@ func neededForRollback(tx *store.Tx, service *api.Service, uses func(*api.Contai
 
 // neededByRun reports whether a job has a run in progress whose spec satisfies uses.
 func neededByRun(s *store.Snapshot, service *api.Service, uses func(*api.ContainerSpec) bool) bool {
-	return workload.HasRuns(service.GetSpec()) && uses(runs.Active(service, runs.Find(s, service.GetId())).GetSpec().GetTask().GetContainer())
+	return workload.HasRuns(service.GetSpec()) && uses(jobs.Active(service, jobs.Find(s, service.GetId())).GetSpec().GetTask().GetContainer())
 }
 
 // neededByTasks names a service's run in progress, or else a task that is meant to run, whose spec satisfies uses, with
@@ -101,7 +101,7 @@ func neededByTasks(s *store.Snapshot, service *api.Service, uses func(*api.Conta
 	name := model.NameOf(service)
 	if neededByRun(s, service, uses) {
 		return fmt.Sprintf("run %d of %s started with it: wait for the run, or cancel it with `skep run --cancel %[2]s`",
-			runs.Newest(runs.Find(s, service.GetId())).GetNumber(), name)
+			jobs.Newest(jobs.Find(s, service.GetId())).GetNumber(), name)
 	}
 	for t := range s.TasksByService(service.GetId()) {
 		// A global update completes without a lost node, whose task is replaced when the node returns. A replica is given up

@@ -10,16 +10,16 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/adopted"
-	"github.com/skep-dev/skep/internal/core/controlled"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/rollback"
-	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/importpin"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/controlled"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // This file applies users' writes to a service's spec, its previous spec and its rollouts. Each function edits a copy of
@@ -38,7 +38,7 @@ type Write struct {
 // it is, except that an identical spec resumes it, as in Docker, and so does another reaction to its failures.
 func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	record, old := rollout.Of(tx.Snapshot(), s), s.GetSpec()
-	if adopted.Lost(tx.Snapshot(), w.Spec) { // a restore may have replaced the node since the author read the service
+	if importpin.Lost(tx.Snapshot(), w.Spec) { // a restore may have replaced the node since the author read the service
 		w.Spec = adoptedspec.Keep(old, w.Spec)
 	}
 	failedValues := valuesOfFailedRotation(tx.Snapshot(), s, w.Spec)

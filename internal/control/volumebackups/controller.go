@@ -1,5 +1,5 @@
 // Package volumebackups is the leader's side of the backups of volumes. It serves skep.v1.VolumeBackups, and has the node
-// with the data make the backups and restore tests that core/backups finds due.
+// with the data make the backups and restore tests that core/backup/backups finds due.
 //
 // The records in the swarm's state are all that outlasts a term; a backup that a leader change interrupts is due again.
 // The goroutine of Run owns the jobs of a term. A swarm without backups has no timer.
@@ -20,13 +20,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/volumemover"
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/recoveries"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )

@@ -11,19 +11,19 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/logins"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
@@ -222,7 +222,7 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	if skip != "" {
 		delete(call.GetBackup().GetLabels(), volumespec.BackupTestLabel)
 	} else if slot.Config.Test != nil {
-		if call.Task, err = proto.Marshal(containeropt.Hardened(trust.Given(s, logins.Given(s, slot.Task)))); err != nil {
+		if call.Task, err = proto.Marshal(containeropt.Hardened(signatures.Given(s, logins.Given(s, slot.Task)))); err != nil {
 			return fmt.Errorf("encode a task: %w", err)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package volumectl creates, attaches, grows, detaches and deletes cluster volumes on the leader. core/clustervol
+// Package volumectl creates, attaches, grows, detaches and deletes cluster volumes on the leader. core/storage/clustervol
 // decides; this package stores its decisions and calls the controllers of CSI drivers, on whichever node they run.
 //
 // Each volume has one goroutine, so it has one call at a time and a driver that hangs delays no other volume. Only
@@ -21,8 +21,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/csidriver"

@@ -1,6 +1,6 @@
 // Package volumemover is the leader's side of moves, restores, reverts and standby copies of volumes. It serves
-// skep.v1.Transfers, starts the moves of drains, and carries out what core/transfers and core/standby decide by calling
-// the nodes.
+// skep.v1.Transfers, starts the moves of drains, and carries out what core/storage/transfers and core/storage/standby
+// decide by calling the nodes.
 //
 // The records in the swarm's state are all that outlasts a term. The goroutine of Run owns the jobs of a term; each job
 // is a goroutine that does one action of one transfer. Standby copies have jobs of their own. A swarm without transfers,
@@ -24,9 +24,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )

@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/backup/restores"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/restorehold"
-	"github.com/skep-dev/skep/internal/core/restores"
+	"github.com/skep-dev/skep/internal/core/storage/holds"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/transfers"
 )
 
 // This file checks a restore from backups with its nodes, before it begins.
@@ -41,7 +41,7 @@ func fromBackups(t *skepv1.VolumeTransfer) bool {
 
 // checkRestore completes a restore with what its target node finds, and returns why it cannot work there.
 func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, dryRun bool) error {
-	holds := restorehold.List(s)
+	holds := holds.List(s)
 	isOnSource := transfers.HasSource(t) && t.GetFromNodeId() == t.GetToNodeId()
 	// A partial copy must not be kept for a revert.
 	t.InPlace = isOnSource && slices.ContainsFunc(transfers.Names(t), func(name string) bool { return holds.Partial(t.GetToNodeId(), name) })
@@ -91,7 +91,7 @@ func (m *Mover) checkDirectories(ctx context.Context, t *skepv1.VolumeTransfer, 
 	if len(reply.GetDirectories()) != len(t.GetDirectories()) {
 		return model.Errorf(model.Internal, "node %s has not described all directories", t.GetTo())
 	}
-	holds := restorehold.List(s)
+	holds := holds.List(s)
 	for i, d := range t.GetDirectories() {
 		d.State = reply.GetDirectories()[i]
 		// Without the working directory, another disk may have been mounted there since the failure.

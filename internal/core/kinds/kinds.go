@@ -5,7 +5,7 @@ package kinds
 
 import (
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 )
 
 // Kind declares one kind of record. No field but inScope may have its zero value.

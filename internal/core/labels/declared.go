@@ -7,17 +7,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/grants"
-	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/hostdirs"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/https/routes"
+	"github.com/skep-dev/skep/internal/core/image/autoupdate"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -26,15 +22,19 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netmap"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/restartdelay"
-	"github.com/skep-dev/skep/internal/core/routes"
-	"github.com/skep-dev/skep/internal/core/runs"
-	"github.com/skep-dev/skep/internal/core/secretenv"
-	"github.com/skep-dev/skep/internal/core/standby"
+	"github.com/skep-dev/skep/internal/core/network/netmap"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
+	"github.com/skep-dev/skep/internal/core/storage/standby"
+	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/restartdelay"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
 
 // Object is a kind of object that has labels.
@@ -127,10 +127,10 @@ func All() []Label {
 		{routes.DownloadPauseLabel, service, "time from `1s` to `24h`", checkRoute},
 		{workload.ScaleLabel, service, "`MIN..MAX`, with `cpus=NUMBER`, `requests=NUMBER` or both", checkScale},
 		{workload.ScheduleLabel, service, "cron expression, such as `30 2 * * *`", checkSchedule},
-		{runs.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkSchedule},
-		{runs.OverlapLabel, service, "`skip`, `wait`, `replace`", checkSchedule},
-		{runs.LateLabel, service, "time, such as `1h`", checkSchedule},
-		{runs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
+		{jobs.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkSchedule},
+		{jobs.OverlapLabel, service, "`skip`, `wait`, `replace`", checkSchedule},
+		{jobs.LateLabel, service, "time, such as `1h`", checkSchedule},
+		{jobs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
 		{workload.NotifyLabel, service, "`none`", checkNotify},
 		{workload.MinReadyLabel, service, "number of tasks", checkMinReady},
 		{workload.RebalanceLabel, service, "`true`, `false`", checkBool},
@@ -246,7 +246,7 @@ func checkScale(_, value, _ string) error {
 	return err
 }
 
-func checkSchedule(key, value, _ string) error { return runs.CheckLabel(key, value) }
+func checkSchedule(key, value, _ string) error { return jobs.CheckLabel(key, value) }
 
 func checkNotify(key, value, _ string) error {
 	if value != workload.NotifyNone {
@@ -278,7 +278,7 @@ func checkRollback(key, value, _ string) error {
 	return nil
 }
 
-func checkFollow(_, value, _ string) error { return follow.CheckLabel(value) }
+func checkFollow(_, value, _ string) error { return autoupdate.CheckLabel(value) }
 
 func checkRelabel(_, value, _ string) error {
 	_, err := containeropt.ReadRelabel(value)
@@ -331,14 +331,14 @@ func checkNoDefault(key, value, _ string) error {
 }
 
 func checkReach(key, value, stack string) error {
-	if _, err := reach.ParseSources(value, stack); err != nil {
+	if _, err := netpolicy.ParseSources(value, stack); err != nil {
 		return fmt.Errorf("label %s: %w", key, err)
 	}
 	return nil
 }
 
 func checkEgress(key, value, _ string) error {
-	if _, err := reach.ParseEgress(value); err != nil {
+	if _, err := netpolicy.ParseEgress(value); err != nil {
 		return fmt.Errorf("label %s: %w", key, err)
 	}
 	return nil

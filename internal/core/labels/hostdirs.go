@@ -3,8 +3,8 @@ package labels
 import (
 	"fmt"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 )
 
 func checkHostDirs(key, value, _ string) error {

@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 )
 
 // annotated returns the annotations of an object "db" with labels given as KEY=VALUE.

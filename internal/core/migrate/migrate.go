@@ -11,8 +11,8 @@ import (
 	"io"
 
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // A step is one migration. It stops once the transaction has about limit changes, and reports whether it has finished.

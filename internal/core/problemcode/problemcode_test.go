@@ -71,7 +71,7 @@ func TestSources(t *testing.T) {
 	notCodes := []string{`"replicated-job"`, `"global-job"`, `"mac-address"`, `"post-start"`, `"pre-stop"`, `"skip-running"`}
 	var all strings.Builder
 	for _, dir := range []string{
-		"core/health", "core/runs", "control/insight", "control/autoscaler", "control/features/signatures", "control/features/accounts",
+		"core/status/health", "core/task/jobs", "control/insight", "control/autoscaler", "control/features/signatures", "control/features/accounts",
 	} {
 		files, _ := filepath.Glob("../../" + dir + "/*.go")
 		for _, file := range files {

@@ -2,18 +2,18 @@ package authz
 
 import (
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
 // CheckEntry denies an operator entry to a task that has more rights than that operator, which only an admin can have
 // given it. name is what the error calls it.
 func (v *View) CheckEntry(spec *api.ServiceSpec, name string) error {
-	if by := policy.HostAccess(spec, policy.AllowanceOf(v.State, v.Scope, spec.GetAnnotations().GetName())); len(by) > 0 {
+	if by := admissionrules.HostAccess(spec, admissionrules.AllowanceOf(v.State, v.Scope, spec.GetAnnotations().GetName())); len(by) > 0 {
 		return model.Errorf(model.Denied, "permission denied: %s has %s, so entering it needs the role admin", name, by[0])
 	}
 	if gitsource.IsJobName(spec.GetAnnotations().GetName()) {

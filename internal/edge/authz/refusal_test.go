@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 

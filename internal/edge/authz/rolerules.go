@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // RoleRules give roles to client certificates. The zero value knows only the organizational

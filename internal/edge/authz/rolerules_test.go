@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 func certOf(cn string, ous ...string) *x509.Certificate {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 )
 
 // Task is a task that calls the API through its socket.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // User is a user of the swarm by a certificate.

@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
-	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
 
 // This file moves the variables that the label skep.secret.env lists into secrets.

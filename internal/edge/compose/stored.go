@@ -10,7 +10,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/release/variables"
 )
 
 // Stored is what the swarm knows about the variables of a stack.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/verdict"
+	"github.com/skep-dev/skep/internal/core/release/verdict"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // TestWaitStreams checks that a wait polls only before a stream, survives its loss, and polls if it gets none.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/imported"
 	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/release/imported"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )

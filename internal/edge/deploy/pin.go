@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
+	"github.com/skep-dev/skep/internal/core/release/importpin"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
@@ -98,7 +98,7 @@ func checkStopped(ctx context.Context, d *client.Client, serviceID string, spec 
 		if err != nil {
 			return fmt.Errorf("read service %s: %w", s.Spec.Name, err)
 		}
-		if isAffected := s.ID == serviceID || adopted.SharesFiles(spec, other); !isAffected || !adopted.MustStop(other) {
+		if isAffected := s.ID == serviceID || importpin.SharesFiles(spec, other); !isAffected || !importpin.MustStop(other) {
 			continue
 		}
 		if isActive, err := hasActiveTask(ctx, d, s); err != nil {
@@ -124,7 +124,7 @@ func hasActiveTask(ctx context.Context, d *client.Client, service swarm.Service)
 
 // checkPaths refuses a node that lacks a path which a service mounts.
 func checkPaths(ctx context.Context, d *client.Client, spec *api.ServiceSpec, node string) error {
-	paths, _ := adopted.Paths(spec.GetTask())
+	paths, _ := importpin.Paths(spec.GetTask())
 	if paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(path, "{{") }); len(paths) == 0 {
 		return nil
 	}

@@ -3,7 +3,7 @@ package deploy
 import (
 	"errors"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 // postponedError is the error of a deployment that has changed no service, and may succeed later with the same files.

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/verdict"
+	"github.com/skep-dev/skep/internal/core/release/verdict"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // secondsUntilFailure shows a watch a service of one replica each second. It returns -1 if the wait lasts until its timeout.

@@ -8,8 +8,8 @@ import (
 	"github.com/containerd/errdefs"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/verdict"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/verdict"
 )
 
 // This file turns the errors of a deployment into the states of its summary.

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/verdict"
+	"github.com/skep-dev/skep/internal/core/release/verdict"
 )
 
 const (

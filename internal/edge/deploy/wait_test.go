@@ -19,8 +19,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/verdict"
+	"github.com/skep-dev/skep/internal/core/release/verdict"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
 )
 

@@ -11,14 +11,14 @@ import (
 	"github.com/distribution/reference"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/buildcontext"
@@ -120,7 +120,7 @@ func checkBuildTag(s *store.Snapshot, scope users.Scope, tag string) error {
 	switch service := stack + "_x"; {
 	case stack == "" || !scope.HoldsImage(name) || !scope.Holds(service):
 		return model.Invalidf("building %s, which is not named after a stack in the scope, needs the role admin: name it STACK-SERVICE", name)
-	case !slices.Contains(policy.Of(s).Consents(service), containeropt.ConsentBuilds):
+	case !slices.Contains(admissionrules.Of(s).Consents(service), containeropt.ConsentBuilds):
 		return model.Invalidf("a build needs the role admin, unless an admin runs `skep allow builds --stack %s`", stack)
 	}
 	for service := range s.Services() {
@@ -138,8 +138,8 @@ func checkBuildTag(s *store.Snapshot, scope users.Scope, tag string) error {
 // stackOfBuild returns the stack after which an image is named, or "".
 func stackOfBuild(s *store.Snapshot, scope users.Scope, name string) string {
 	known := slices.Concat(users.Stacks(s), scope.Stacks())
-	rules := policy.Of(s)
-	if rule, _ := policy.ForConsent(containeropt.ConsentBuilds); rules.Setting(rule.Name) != nil {
+	rules := admissionrules.Of(s)
+	if rule, _ := admissionrules.ForConsent(containeropt.ConsentBuilds); rules.Setting(rule.Name) != nil {
 		known = append(known, rules.Setting(rule.Name).GetExcept()...)
 	}
 	for service := range s.Services() {

@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/alloc"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/network/alloc"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -344,7 +344,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.Invalid,
 			"network %s: only networks of the swarm can be closed: add --driver overlay, or leave the label %s out", req.Name, netspec.ClosedLabel)
 	case req.ConfigOnly, req.Driver != "overlay" && req.Scope != "swarm":
-		by := policy.NetworkNeedsAdmin(req.Driver, req.Options, req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "")
+		by := admissionrules.NetworkNeedsAdmin(req.Driver, req.Options, req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "")
 		if caller := authz.CallerOf(r.Context()); by != "" && caller.Role < users.Admin {
 			return users.NeedsAdmin(caller.Who, caller.Role, "a network with "+by)
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -65,10 +65,11 @@ func admitEntry(w http.ResponseWriter, r *http.Request, s *authz.View, t *api.Ta
 		return model.Errorf(model.Denied, "permission denied: a privileged command in container %s needs the role admin: leave out --privileged",
 			model.TaskName(t))
 	}
-	if root, _ := policy.StartsAs(asked.User); root &&
-		policy.Of(s.State).Mode(policy.Rule{Name: policy.NoRoot}, t.GetServiceAnnotations().GetName()) == policy.Enforce {
+	isRoot, _ := admissionrules.StartsAs(asked.User)
+	noRoot := admissionrules.Rule{Name: admissionrules.NoRoot}
+	if isRoot && admissionrules.Of(s.State).Mode(noRoot, t.GetServiceAnnotations().GetName()) == admissionrules.Enforce {
 		return model.Errorf(model.Denied, "permission denied: rule %s refuses a command as root in container %s: leave out --user",
-			policy.NoRoot, model.TaskName(t))
+			admissionrules.NoRoot, model.TaskName(t))
 	}
 	// The node gets exactly what was checked, however it would have decoded the original.
 	data, err := json.Marshal(asked)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -23,7 +23,7 @@ import (
 func TestScopedExec(t *testing.T) {
 	ctx, _, state := fixture.Teams(t)
 	if _, err := state.Update(ctx, func(tx *store.Tx) error {
-		return tx.SetAdmission(rand.Reader, &skepv1.AdmissionRules{Rules: []*skepv1.RuleSetting{{Rule: policy.NoRoot, Stacks: []string{"shop"}}}})
+		return tx.SetAdmission(rand.Reader, &skepv1.AdmissionRules{Rules: []*skepv1.RuleSetting{{Rule: admissionrules.NoRoot, Stacks: []string{"shop"}}}})
 	}); err != nil {
 		t.Fatal(err)
 	}

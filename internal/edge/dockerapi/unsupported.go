@@ -1,7 +1,7 @@
 package dockerapi
 
 import (
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 

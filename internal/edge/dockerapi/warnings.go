@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -87,7 +87,7 @@ func drivers(nodes []*api.Node, kind string) (names []string, known bool) {
 func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSpec, fresh bool) (out []string) {
 	a := spec.GetAnnotations()
 	stack := stackname.OfService(a)
-	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], stack)
+	sources, err := netpolicy.ParseSources(a.GetLabels()[netspec.ReachLabel], stack)
 	if err != nil {
 		return nil // the service is refused for it
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 )
 
 // apply deploys the commit that runs with the current variables. It leaves the last attempt in the status alone, so

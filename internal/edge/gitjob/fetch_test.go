@@ -17,7 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 )
 
 // TestCheckoutEqualsGit fetches repositories from git, which sends their large, similar files as deltas of each other,

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 )
 
 // This file opens the summary of a deployment, and ends it if `skep deploy` has not. That command reports the log.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 // ReportDeployment keeps only what the job reports: the deployments of a world report nothing.

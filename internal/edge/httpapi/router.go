@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/engineversion"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // Handler serves one endpoint. An error becomes the answer, by the table of StatusOf,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -46,7 +46,7 @@ func (a *Resolver) rebuilt(ctx context.Context, running, wanted string, login fu
 		return false
 	}
 	cursor, err := a.manager.Follow()
-	if err != nil || len(trust.Matching(trust.All(cursor.Snapshot()), wanted)) > 0 { // a signature is for one digest
+	if err != nil || len(signatures.Matching(signatures.All(cursor.Snapshot()), wanted)) > 0 { // a signature is for one digest
 		return false
 	}
 	var before *registry.DistributionInspect

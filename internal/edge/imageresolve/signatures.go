@@ -15,9 +15,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 )
 
@@ -38,7 +38,7 @@ func (a *Resolver) SignaturesFor(ctx context.Context, services []*api.Service, p
 	wanted := map[string]*api.ContainerSpec{}
 	for _, s := range services {
 		c := s.GetSpec().GetTask().GetContainer()
-		if digest := imagecopies.Digest(c.GetImage()); digest != "" && trust.RuleFor(rules, c.GetImage()) != nil {
+		if digest := imagecopies.Digest(c.GetImage()); digest != "" && signatures.RuleFor(rules, c.GetImage()) != nil {
 			wanted[digest] = c
 		}
 	}
@@ -159,15 +159,15 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 // required returns the rules that require a signature for an image. Without a service, only the swarm-wide rules count.
 func required(known *skepv1.AskTrustResponse, service, image string) []*skepv1.TrustRule {
 	if service == "" {
-		return trust.Matching(known.GetRules(), image)
+		return signatures.Matching(known.GetRules(), image)
 	}
 	return known.GetRequired()
 }
 
 // unsatisfied returns the first rule whose keys made none of an image's signatures, or nil.
-func unsatisfied(rules []*skepv1.TrustRule, image string, signatures []*skepv1.ImageSignature) *skepv1.TrustRule {
+func unsatisfied(rules []*skepv1.TrustRule, image string, found []*skepv1.ImageSignature) *skepv1.TrustRule {
 	for _, rule := range rules {
-		if trust.Refusal(rule, image, signatures) != "" {
+		if signatures.Refusal(rule, image, found) != "" {
 			return rule
 		}
 	}
@@ -215,14 +215,14 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 	if a.local != nil {
 		var found []*skepv1.ImageSignature
 		found, fetchErr = a.signatures(ctx, image, auth)
-		all = trust.Merge(rules, &skepv1.ImageSignatures{Digest: verdict.GetDigest(), Signatures: found}, known.GetKnown())
+		all = signatures.Merge(rules, &skepv1.ImageSignatures{Digest: verdict.GetDigest(), Signatures: found}, known.GetKnown())
 	}
 	rule := cmp.Or(unsatisfied(rules, image, all), rules[0])
-	verdict.Rule, verdict.Signatures = trust.Info(rule), uint32(len(all))
-	if key := trust.SignedBy(rule.GetKeys(), verdict.GetDigest(), all); key != nil {
-		verdict.Key = trust.Describe(key)
+	verdict.Rule, verdict.Signatures = signatures.Info(rule), uint32(len(all))
+	if key := signatures.SignedBy(rule.GetKeys(), verdict.GetDigest(), all); key != nil {
+		verdict.Key = signatures.Describe(key)
 	}
-	verdict.Refused = trust.Refusal(rule, image, all)
+	verdict.Refused = signatures.Refusal(rule, image, all)
 	if verdict.GetRefused() != "" && fetchErr != nil {
 		verdict.Refused += fmt.Sprintf(". Its registry returned no signatures: %v", strings.TrimSpace(fetchErr.Error()))
 	}

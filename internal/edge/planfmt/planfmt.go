@@ -15,9 +15,9 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/overlap"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/task/startfirst"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -55,7 +55,7 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 			}
 		}
 		if s.GetOverlaps() {
-			line.More = append(line.More, overlap.Notice)
+			line.More = append(line.More, startfirst.Notice)
 		}
 		line.More = append(line.More, Unplaced(s)...)
 		lines = append(lines, line)

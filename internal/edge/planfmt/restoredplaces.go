@@ -8,7 +8,7 @@ import (
 	units "github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
 )
 
 // RestoredPlaces describes what a restore takes from further backups, and what it writes in place.

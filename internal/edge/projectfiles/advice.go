@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 )
 
 // maxAdvised bounds the entries of one choice.

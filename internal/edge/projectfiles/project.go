@@ -12,7 +12,7 @@ import (
 
 	"github.com/moby/patternmatcher"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 )
 
 // Checkout describes the files of a commit that a git job has written. The zero value stands for a user's directory.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/skep-dev/skep/internal/core/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/release/projectvolumes"
 )
 
 // The limits keep a deployment within one request, and the swarm's state small.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 

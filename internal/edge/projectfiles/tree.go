@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/release/projectvolumes"
 )
 
 // entry is a file, directory or symbolic link of the project.

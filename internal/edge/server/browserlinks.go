@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/edge/uigate"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )

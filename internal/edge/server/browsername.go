@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/https/routes"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/edge/uigate"
 	"github.com/skep-dev/skep/internal/platform/connlimit"
 	"github.com/skep-dev/skep/internal/platform/forwarded"

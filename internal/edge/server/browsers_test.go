@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 // TestBrowserNames: browsers reach a manager by the names in its certificate, and who comes by another reads

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/routes"
-	"github.com/skep-dev/skep/internal/core/signin"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/signin"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/edge/uigate"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 )
 
@@ -46,9 +46,9 @@ type rights struct {
 func rightsOf(s *store.Snapshot, access users.Access) rights {
 	r := rights{Access: access}
 	if access.Role == users.Operator && !access.Scope.Whole() {
-		rules := policy.Of(s)
+		rules := admissionrules.Of(s)
 		r.asRoot = slices.DeleteFunc(access.Scope.Stacks(), func(stack string) bool {
-			return rules.Mode(policy.Rule{Name: policy.NoRoot}, stack+"_*") == policy.Enforce
+			return rules.Mode(admissionrules.Rule{Name: admissionrules.NoRoot}, stack+"_*") == admissionrules.Enforce
 		})
 	}
 	return r

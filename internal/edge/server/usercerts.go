@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 // tls returns the TLS configuration for users. It accepts any client certificate, which is then verified per

@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )

@@ -10,10 +10,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -66,7 +66,7 @@ func (a *API) imageEndpoints() []Endpoint {
 // changeTrust first fetches the signatures of the service images that the rule covers, so that their tasks can still
 // start.
 func (a *API) changeTrust(r *http.Request, req *skepv1.ChangeTrustRequest) (*skepv1.ListTrustResponse, error) {
-	pattern, err := trust.Pattern(req.GetImages())
+	pattern, err := signatures.Pattern(req.GetImages())
 	if err != nil {
 		return nil, err
 	}

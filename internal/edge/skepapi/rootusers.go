@@ -14,10 +14,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -32,7 +32,7 @@ const (
 // addRootUsers adds to the no-root rule's findings the services whose images default to root.
 func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) error {
 	if !slices.ContainsFunc(list.GetPolicies(), func(p *skepv1.PolicyInfo) bool {
-		return p.GetRule() == policy.NoRoot && p.GetMode() != string(policy.Off)
+		return p.GetRule() == admissionrules.NoRoot && p.GetMode() != string(admissionrules.Off)
 	}) {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) e
 	if err != nil {
 		return err
 	}
-	found, err := a.rootUsers(r, seen, policy.FromInfo(list.GetPolicies(), seen.Policy().GetTeams()))
+	found, err := a.rootUsers(r, seen, admissionrules.FromInfo(list.GetPolicies(), seen.Policy().GetTeams()))
 	for _, rule := range list.GetPolicies() {
 		for service, findings := range found {
 			for _, f := range findings {
@@ -57,14 +57,14 @@ func (a *API) addRootUsers(r *http.Request, list *skepv1.ListPoliciesResponse) e
 
 // rootUsers returns, by service, the violations of the no-root rule by images that default to root. Managers do not know
 // an image's user, so one node is queried per image.
-func (a *API) rootUsers(r *http.Request, seen *store.Snapshot, set policy.Set) (map[string][]policy.Finding, error) {
-	found := map[string][]policy.Finding{}
+func (a *API) rootUsers(r *http.Request, seen *store.Snapshot, set admissionrules.Set) (map[string][]admissionrules.Finding, error) {
+	found := map[string][]admissionrules.Finding{}
 	services := map[string][]string{} // by image
 	ask := map[string]string{}        // the container to ask about, by image
 	for s := range seen.Services() {
 		name := s.GetSpec().GetAnnotations().GetName()
 		t := runningTask(seen, s.GetId())
-		if root, _ := policy.StartsAs(t.GetSpec().GetContainer().GetUser()); root || set.OnNode(t) == policy.Off {
+		if root, _ := admissionrules.StartsAs(t.GetSpec().GetContainer().GetUser()); root || set.OnNode(t) == admissionrules.Off {
 			continue
 		}
 		image := t.GetSpec().GetContainer().GetImage()
@@ -79,7 +79,7 @@ func (a *API) rootUsers(r *http.Request, seen *store.Snapshot, set policy.Set) (
 	for image, id := range ask {
 		group.Go(func() error {
 			user, err := a.containerUser(r.WithContext(ctx), id)
-			if root, _ := policy.StartsAs(user); err == nil && user != "" && !root {
+			if root, _ := admissionrules.StartsAs(user); err == nil && user != "" && !root {
 				return nil
 			}
 			mu.Lock()

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -68,11 +68,11 @@ func (a *API) listTeams(
 	if err != nil {
 		return nil, err
 	}
-	rules := policy.Of(seen)
+	rules := admissionrules.Of(seen)
 	found, err := a.rootUsers(r, seen, rules)
 	for _, info := range list.GetTeams() {
 		own := maps.Clone(found)
-		maps.DeleteFunc(own, func(service string, _ []policy.Finding) bool {
+		maps.DeleteFunc(own, func(service string, _ []admissionrules.Finding) bool {
 			return !rules.Teams.Restricts(info.GetTeam().GetName(), "", service)
 		})
 		info.Violations = withRootUsers(info.GetViolations(), own, rules)
@@ -105,7 +105,7 @@ func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*ske
 	}
 	var patterns, warnings []string
 	for _, rule := range req.GetPolicy().GetTrust() {
-		if pattern, err := trust.Pattern(rule.GetImages()); err == nil && len(rule.GetKeys()) > 0 { // the leader reports errors
+		if pattern, err := signatures.Pattern(rule.GetImages()); err == nil && len(rule.GetKeys()) > 0 { // the leader reports errors
 			patterns = append(patterns, pattern)
 		}
 	}
@@ -124,16 +124,18 @@ func (a *API) applyPolicy(r *http.Request, req *skepv1.ApplyPolicyRequest) (*ske
 	for _, text := range warnings {
 		plan.Notes = append(plan.Notes, "no signatures found: "+text)
 	}
-	found, err := a.rootUsers(r, seen, policy.FromPolicy(plan.GetPolicy()))
-	plan.Violations = withRootUsers(plan.GetViolations(), found, policy.Of(seen))
+	found, err := a.rootUsers(r, seen, admissionrules.FromPolicy(plan.GetPolicy()))
+	plan.Violations = withRootUsers(plan.GetViolations(), found, admissionrules.Of(seen))
 	return plan, err
 }
 
 // withRootUsers adds the findings of rootUsers to violations. They are new unless the rules before had them too.
-func withRootUsers(list []*skepv1.PolicyViolation, found map[string][]policy.Finding, before policy.Set) []*skepv1.PolicyViolation {
+func withRootUsers(
+	list []*skepv1.PolicyViolation, found map[string][]admissionrules.Finding, before admissionrules.Set,
+) []*skepv1.PolicyViolation {
 	for service, findings := range found {
 		for _, f := range findings {
-			had := slices.ContainsFunc(before.RootFindings(service, ""), func(old policy.Finding) bool { return old.Team == f.Team })
+			had := slices.ContainsFunc(before.RootFindings(service, ""), func(old admissionrules.Finding) bool { return old.Team == f.Team })
 			list = append(list, &skepv1.PolicyViolation{Service: service, Text: swarmpolicy.FindingText(f), New: !had})
 		}
 	}

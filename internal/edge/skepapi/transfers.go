@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -28,7 +28,9 @@ func (a *API) transferEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/move", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "moved volume", Doc: "Starts to move a volume to another node.",
-		}, client, skepv1.TransfersClient.MoveVolume, func(r *http.Request, req *skepv1.MoveVolumeRequest) { authz.SetObject(r.Context(), req.GetName()) }),
+		}, client, skepv1.TransfersClient.MoveVolume, func(r *http.Request, req *skepv1.MoveVolumeRequest) {
+			authz.SetObject(r.Context(), req.GetName())
+		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/revert", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Summary: "reverted volume", Doc: "Starts to return to the copy that the last move or restore replaced.",

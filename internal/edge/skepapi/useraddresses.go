@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 )
 
 // fillAddresses sets the addresses of this manager in a request for a file or a link. The one that a remote client has

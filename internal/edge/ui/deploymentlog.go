@@ -10,8 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 // This file serves the log of a deployment. It has up to 2 MiB, so the script fetches what is new, apart from the

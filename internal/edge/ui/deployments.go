@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 // This file shows the records of deployments: the list on a stack's page, and the page of each.

@@ -6,5 +6,5 @@
 // the latest state, never a backlog. Templates render all text; the single script replaces blocks and preserves the
 // elements that the user expanded. Pages are readable without it. Logs are not blocks: their own scripts fetch them.
 //
-// What is healthy, and what caused a problem, is decided by core/health alone.
+// What is healthy, and what caused a problem, is decided by core/status/health alone.
 package ui

@@ -11,8 +11,8 @@ import (
 	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 )
 
 func imagesPage(v *view) []section { return []section{v.usedImages(), v.storedImages()} }
@@ -50,13 +50,13 @@ func (v *view) usedImages() section {
 func (v *view) signature(ref string, services []string) span {
 	out := dim("Not required")
 	for _, service := range services {
-		refused, warning := trust.Refuses(v.s, service, ref), trust.Warns(v.s, service, ref)
+		refused, warning := signatures.Refuses(v.s, service, ref), signatures.Warns(v.s, service, ref)
 		switch {
 		case refused != "":
 			return span{Kind: "badge", State: Down, Text: "Rejected", Title: refused}
 		case warning != "":
 			return span{Kind: "badge", State: Warning, Text: "Not verified", Title: warning}
-		case len(trust.Required(v.s, service, ref)) > 0:
+		case len(signatures.Required(v.s, service, ref)) > 0:
 			out = badge(OK, "Verified")
 		}
 	}

@@ -7,11 +7,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 // jobsPage lists the jobs, and the services that have run to completion like one.
@@ -32,7 +32,7 @@ func jobsPage(v *view) []section {
 		Pager: pager,
 	}
 	for _, o := range list {
-		s, record := v.s.Service(o.GetId()), runs.Find(v.s, o.GetId())
+		s, record := v.s.Service(o.GetId()), jobs.Find(v.s, o.GetId())
 		schedule, next, actions := dim("Runs once"), none(), cell{}
 		if workload.Scheduled(s.GetSpec()) {
 			schedule, next = code(s.GetSpec().GetAnnotations().GetLabels()[workload.ScheduleLabel]), whenStamp(record.GetNext())
@@ -42,9 +42,9 @@ func jobsPage(v *view) []section {
 			next = tag("paused")
 		}
 		last := cell{text(phrase.Plural(int(o.GetCompleted()), "task") + " completed")}
-		if run := runs.Newest(record); run != nil {
-			last = append(prose(capitalized(runs.Describe(run))), detail(whenStamp(run.GetStarted())))
-			if run.GetState() == runs.Running {
+		if run := jobs.Newest(record); run != nil {
+			last = append(prose(capitalized(jobs.Describe(run))), detail(whenStamp(run.GetStarted())))
+			if run.GetState() == jobs.Running {
 				last = cell{text(fmt.Sprintf("Run %d started ", run.GetNumber())), ago(run.GetStarted().AsTime())}
 			}
 		} else if record != nil {
@@ -57,23 +57,23 @@ func jobsPage(v *view) []section {
 
 // runsCard lists the recent runs of a scheduled job or a one-off command.
 func (v *view) runsCard(s *api.Service) section {
-	record := runs.Find(v.s, s.GetId())
+	record := jobs.Find(v.s, s.GetId())
 	if record == nil {
 		return card("runs-card", "")
 	}
 	t := table{
 		Columns: []column{{Name: "Run"}, {"Result", status}, {"Started", names}, {Name: "Duration"}, {"Reason", prosaic}},
-		Empty:   nothing("No runs yet", capitalized(runs.Outlook(record))),
+		Empty:   nothing("No runs yet", capitalized(jobs.Outlook(record))),
 	}
 	states := map[skepv1.JobRun_State]State{
-		runs.Running: Changing, skepv1.JobRun_STATE_SUCCEEDED: OK, skepv1.JobRun_STATE_FAILED: Down, skepv1.JobRun_STATE_STOPPED: Idle,
+		jobs.Running: Changing, skepv1.JobRun_STATE_SUCCEEDED: OK, skepv1.JobRun_STATE_FAILED: Down, skepv1.JobRun_STATE_STOPPED: Idle,
 	}
 	for _, run := range record.GetRuns() {
 		took := none()
 		if run.GetEnded() != nil {
-			took = text(runs.Duration(run).String())
+			took = text(jobs.Duration(run).String())
 		}
-		t.add(fmt.Sprint(run.GetNumber()), cell{number(run.GetNumber())}, cell{badge(states[run.GetState()], capitalized(runs.StateName(run)))},
+		t.add(fmt.Sprint(run.GetNumber()), cell{number(run.GetNumber())}, cell{badge(states[run.GetState()], capitalized(jobs.StateName(run)))},
 			author(whenStamp(run.GetStarted()), run.GetRequestedBy()), cell{took}, prose(capitalized(strings.TrimSpace(run.GetReason()))))
 	}
 	return card("runs-card", "Runs", t.block("runs"))

@@ -9,11 +9,11 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/timeline"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 )
 
 // nodeTabs returns the section that switches between the forms of the list of nodes.

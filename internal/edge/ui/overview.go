@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/timeline"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 )
 
 // overviewRows is the number of services, and of nodes, that the overview lists.

@@ -8,14 +8,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/remedy"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/status/remedy"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // openProblems is the number of problems that are shown without a click.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 

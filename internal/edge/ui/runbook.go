@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/reruns"
-	"github.com/skep-dev/skep/internal/core/rollback"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -37,8 +37,8 @@ func fileBacksUpFirst(stack *compose.Stack) bool {
 	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return backups.AsksBeforeDeploy(s.Spec.Labels) })
 }
 
-// undoneMigrations returns the migrations that are due to run again, and that an edit leaves as they are. They may have the
-// version that damaged the data, and an edit deploys no new code.
+// undoneMigrations returns the migrations that are due to run again, and that an edit leaves as they are. They may have
+// the version that damaged the data, and an edit deploys no new code.
 func (c *caller) undoneMigrations(stack string, base, edited *compose.Stack) ([]string, error) {
 	at, err := c.follow()
 	if err != nil {

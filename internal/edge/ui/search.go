@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
 // searchPage lists the objects whose names contain a text.

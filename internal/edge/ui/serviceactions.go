@@ -14,14 +14,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/printable"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -30,7 +30,7 @@ func (v *view) serviceButtons(s *api.Service) toolbar {
 	name := model.NameOf(s)
 	var names []string
 	switch {
-	case workload.Scheduled(s.GetSpec()) && runs.Find(v.s, s.GetId()).GetPaused():
+	case workload.Scheduled(s.GetSpec()) && jobs.Find(v.s, s.GetId()).GetPaused():
 		names = []string{"run", "resumeschedule", "image"}
 	case workload.Scheduled(s.GetSpec()):
 		names = []string{"run", "holdschedule", "image"}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/rollback"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/timeline"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 )
 
 // stack is the services of a stack.

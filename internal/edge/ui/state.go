@@ -6,9 +6,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/status/health"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 // State selects the color and the icon of a status. Its value is a CSS class, and no two begin with the same letter.

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/limits"
-	admissionrules "github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/signin"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/users"
+	admissionrules "github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/signin"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/users"
 )
 
 // policyEvery is how often the teams are fetched.
@@ -40,7 +40,7 @@ func teamsPage(v *view) []section {
 			members = append(members, line(text(u.GetName()+" "), dim(u.GetRole())))
 		}
 		cells := []cell{{text(team.GetName())}, linksTo("stack", team.GetStacks()), joined("", members)}
-		for _, amount := range []limits.Amount{limits.CPUs, limits.Memory, limits.Tasks} {
+		for _, amount := range []quotas.Amount{quotas.CPUs, quotas.Memory, quotas.Tasks} {
 			cells = append(cells, budget(amount, info.GetUsed(), team.GetBudget()))
 		}
 		t.add(team.GetName(), cells...)
@@ -56,7 +56,7 @@ func teamsPage(v *view) []section {
 }
 
 // budget shows how much of an amount a team uses.
-func budget(amount limits.Amount, used, most *skepv1.Amounts) cell {
+func budget(amount quotas.Amount, used, most *skepv1.Amounts) cell {
 	n, _ := amount.Of(used)
 	limit, limited := amount.Of(most)
 	if !limited {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 )
 
 // The cookies that hold a browser's session. The __Host- prefix makes browsers accept them only from this host and send

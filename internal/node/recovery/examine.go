@@ -12,9 +12,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/backup/diagnosis"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
@@ -22,8 +22,8 @@ import (
 
 // Examine reports the contents of a data root. It is read-only, and may be used while the daemon is running. unlockKey
 // opens the files of a locked manager and may be empty.
-func Examine(dataRoot, unlockKey string) (rescue.Facts, error) {
-	f := rescue.Facts{Dir: dataRoot}
+func Examine(dataRoot, unlockKey string) (diagnosis.Facts, error) {
+	f := diagnosis.Facts{Dir: dataRoot}
 	var kek []byte
 	if unlockKey != "" {
 		var err error
@@ -80,7 +80,7 @@ func inUse(dataRoot string) bool {
 	return errors.Is(unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 
-func certificateFacts(f *rescue.Facts, chainPEM []byte) error {
+func certificateFacts(f *diagnosis.Facts, chainPEM []byte) error {
 	certs, err := pki.ParseCerts(chainPEM)
 	if err != nil {
 		return fmt.Errorf("read the node's certificate: %w", err)
@@ -95,13 +95,13 @@ func certificateFacts(f *rescue.Facts, chainPEM []byte) error {
 }
 
 // logFacts fills in the facts from the raft log, as far as the keys can decrypt it.
-func logFacts(f *rescue.Facts, dir string, keys keystore.Peeked) error {
+func logFacts(f *diagnosis.Facts, dir string, keys keystore.Peeked) error {
 	p, err := replica.Peek(dir, slog.New(slog.DiscardHandler), keys.DEKs...)
 	if err != nil {
 		return err
 	}
 	meta := p.Disk.Snapshot.GetMetadata()
-	f.Log = &rescue.Log{
+	f.Log = &diagnosis.Log{
 		RaftID: raftID(p.Self), Term: p.Disk.HardState.GetTerm(), Commit: p.Disk.HardState.GetCommit(), Last: p.Disk.Last,
 		SnapshotIndex: meta.GetIndex(), SnapshotTerm: meta.GetTerm(), SnapshotTime: p.Disk.SnapshotTime,
 		Rotating: keys.Rotating, Lost: p.VoteState.Lost, Acknowledged: p.VoteState.Agreed,
@@ -122,7 +122,7 @@ func logFacts(f *rescue.Facts, dir string, keys keystore.Peeked) error {
 		hosts[n.GetId()] = n.GetDescription().GetHostname()
 	}
 	for _, m := range p.Members {
-		f.Log.Members = append(f.Log.Members, rescue.Member{
+		f.Log.Members = append(f.Log.Members, diagnosis.Member{
 			RaftID: raftID(m), NodeID: m.GetNodeId(), Hostname: hosts[m.GetNodeId()], Addr: m.GetAddr(), Votes: p.Votes[m.GetRaftId()],
 		})
 	}

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 )
 
 // Do makes a call to the driver's controller. It leaves the failure fields of the result empty.

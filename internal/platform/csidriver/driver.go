@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // TunnelHandler is the name of the handler that connects a tunnel to a controller on a node. The first line that it

@@ -6,7 +6,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 )
 
 // NodeInfo returns what the driver reports about its node. The name of the plugin is left empty.

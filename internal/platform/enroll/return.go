@@ -6,8 +6,8 @@ import (
 	"crypto/rand"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )

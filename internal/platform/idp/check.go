@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/access/signin"
 )
 
 // Check reads the configuration and the keys of a provider, and returns why it cannot be used. The warnings name what

@@ -1,5 +1,5 @@
 // Package idp talks to OpenID Connect providers: it reads their configuration and keys, redeems codes, and has go-oidc
-// verify ID tokens. What a token permits is left to core/signin.
+// verify ID tokens. What a token permits is left to core/access/signin.
 //
 // A Verifier owns the cached keys, and is safe for concurrent use. Nothing runs between calls.
 package idp

@@ -2,7 +2,7 @@
 // private key, and in the key file's headers the data encryption key of its raft log. The
 // layout is SwarmKit's, below <data root>/swarm/certificates.
 //
-// A Store serializes its writes and is safe for concurrent use; one process owns the directory. core/pki defines
+// A Store serializes its writes and is safe for concurrent use; one process owns the directory. core/access/pki defines
 // the file formats.
 package keystore
 
@@ -18,8 +18,8 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
 

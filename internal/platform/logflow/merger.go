@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/logs"
+	"github.com/skep-dev/skep/internal/core/task/logs"
 )
 
 // Handler is the name of the tunnel handler that serves a LogQuery.

@@ -12,10 +12,10 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/grants"
-	"github.com/skep-dev/skep/internal/core/limits"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
@@ -129,7 +129,7 @@ func (f file) policy() (p *skepv1.SwarmPolicy, errs []error) {
 			return &skepv1.OutwardRule{Rule: e.Rule, Team: e.Scope.Team, Stack: e.Scope.Stack, Warn: e.Scope.Warn}, nil
 		}),
 		Hosts: convert(swarmpolicy.Hosts, f.Hosts, &errs, func(h host) (*skepv1.HostGrant, error) {
-			n := number(limits.Tasks, string(h.NewPerWeek))
+			n := number(quotas.Tasks, string(h.NewPerWeek))
 			if h.NewPerWeek != "" && (n < 1 || n > math.MaxUint32) {
 				return nil, fmt.Errorf("host %s: new-per-week must be a number of at least 1", h.Host)
 			}
@@ -141,14 +141,14 @@ func (f file) policy() (p *skepv1.SwarmPolicy, errs []error) {
 }
 
 // number returns a quantity that the decoder has checked, or 0 if it is not set.
-func number(a limits.Amount, text string) int64 {
+func number(a quotas.Amount, text string) int64 {
 	n, _ := a.Parse(text)
 	return n
 }
 
 func (a *amounts) message() *skepv1.Amounts {
 	m := new(skepv1.Amounts)
-	for i, amount := range limits.Amounts() {
+	for i, amount := range quotas.Amounts() {
 		if text := *a.fields()[i]; text != "" {
 			amount.Set(m, new(number(amount, text)))
 		}
@@ -163,8 +163,8 @@ func (t team) message() (*skepv1.Team, error) {
 	}
 	if l := t.TaskLimits; l != nil {
 		m.TaskLimits = &skepv1.TaskLimits{
-			NanoCpus: number(limits.CPUs, string(l.CPUs)), MemoryBytes: number(limits.Memory, string(l.Memory)),
-			Pids: number(limits.Tasks, string(l.Pids)),
+			NanoCpus: number(quotas.CPUs, string(l.CPUs)), MemoryBytes: number(quotas.Memory, string(l.Memory)),
+			Pids: number(quotas.Tasks, string(l.Pids)),
 		}
 	}
 	return m, nil
@@ -176,7 +176,7 @@ func (t trusted) message() (*skepv1.TrustRule, error) {
 	}
 	m := &skepv1.TrustRule{Images: t.Images, Team: t.Scope.Team, Stack: t.Scope.Stack, Warn: t.Scope.Warn}
 	for _, k := range t.Keys {
-		keys, err := trust.ParseKeys(k.Name, []byte(k.PEM))
+		keys, err := signatures.ParseKeys(k.Name, []byte(k.PEM))
 		if err != nil {
 			return nil, err
 		}

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"reflect"
 
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 )
 
 // schema is the part of JSON Schema that the format needs.
@@ -35,7 +35,7 @@ func enums() map[string][]any {
 	for _, c := range containeropt.Consents() {
 		all["consents"] = append(all["consents"], c)
 	}
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		all["rules"] = append(all["rules"], r.Name)
 	}
 	for r := users.Auditor; r <= users.Admin; r++ {

@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/grants"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 )
 
 const header = `# The policy of a Skep swarm. Preview changes with "skep policy plan FILE", and make them with "skep policy apply FILE".
@@ -72,7 +72,7 @@ func scopeOf(r scoped) scope { return scope{r.GetTeam(), r.GetStack(), r.GetWarn
 
 func amountsOf(m *skepv1.Amounts, warn bool) amounts {
 	out := amounts{Warn: warn}
-	for i, a := range limits.Amounts() {
+	for i, a := range quotas.Amounts() {
 		if n, ok := a.Of(m); ok {
 			*out.fields()[i] = a.Exact(n)
 		}
@@ -85,7 +85,7 @@ func teamOf(t *skepv1.Team) team {
 	if t.GetBudget() != nil {
 		out.Budget = new(amountsOf(t.GetBudget(), t.GetWarn()))
 	}
-	text := func(a limits.Amount, n int64) string {
+	text := func(a quotas.Amount, n int64) string {
 		if n == 0 {
 			return ""
 		}
@@ -93,7 +93,7 @@ func teamOf(t *skepv1.Team) team {
 	}
 	if l := t.GetTaskLimits(); l != nil {
 		out.TaskLimits = &taskLimits{
-			cpus(text(limits.CPUs, l.GetNanoCpus())), bytes(text(limits.Memory, l.GetMemoryBytes())), count(text(limits.Tasks, l.GetPids())),
+			cpus(text(quotas.CPUs, l.GetNanoCpus())), bytes(text(quotas.Memory, l.GetMemoryBytes())), count(text(quotas.Tasks, l.GetPids())),
 		}
 	}
 	return out
@@ -102,7 +102,7 @@ func teamOf(t *skepv1.Team) team {
 func hostOf(g *skepv1.HostGrant) host {
 	out := host{Host: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack()}
 	if g.GetNewPerWeek() > 0 {
-		out.NewPerWeek = count(limits.Tasks.Exact(int64(g.GetNewPerWeek())))
+		out.NewPerWeek = count(quotas.Tasks.Exact(int64(g.GetNewPerWeek())))
 	}
 	return out
 }

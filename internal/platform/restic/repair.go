@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 

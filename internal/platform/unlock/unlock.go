@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 )
 
 var kek = bytes.Repeat([]byte{7}, pki.KEKLength)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
 )
 
 type beating struct {

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/access/signin"
 )
 
 // Claims are the payload of a token.

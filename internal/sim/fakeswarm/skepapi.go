@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // serveDefaults answers as a swarm with two services, whose defaults are those of the last request.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/restores"
-	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/backup/restores"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
 // standbyScenario is scenario with a standby of db on n2.

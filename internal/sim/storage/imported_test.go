@@ -9,9 +9,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
+	"github.com/skep-dev/skep/internal/core/release/importpin"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -159,13 +159,13 @@ func TestImportedServiceLeavesItsNode(t *testing.T) {
 	}
 	scenario(t, "services that share a directory leave together", func(u *user) {
 		u.deploy(imported(serviceSpec("app", 1, nil), "/srv/uploads", false), imported(serviceSpec("worker", 1, nil), "/srv/uploads/new", false))
-		wantText(u, adopted.Explain(u.state.View(), u.service("app"), "n2"), "run `skep scale app=0`, then run `skep scale worker=0`, then copy")
+		wantText(u, importpin.Explain(u.state.View(), u.service("app"), "n2"), "run `skep scale app=0`, then run `skep scale worker=0`, then copy")
 	})
 	scenario(t, "a service that stays with its directory is not stopped in vain", func(u *user) {
 		spec := imported(serviceSpec("db", 1, nil, "data"), "/srv/uploads", false)
 		spec.Annotations.Labels["skep.stay"] = "true"
 		u.deploy(spec)
-		wantText(u, adopted.Explain(u.state.View(), u.service("db"), "n2"), "first deploy service db without the label skep.stay")
+		wantText(u, importpin.Explain(u.state.View(), u.service("db"), "n2"), "first deploy service db without the label skep.stay")
 		u.deploy(imported(serviceSpec("db", 1, nil, "data"), "/srv/uploads", false))
 		scale(u, 0)
 		u.pin("db", "n2")

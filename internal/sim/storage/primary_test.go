@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 // leaveSlot2 gives the service web one replica, in slot 2, while slot 1 has older data on another node. It returns the
@@ -108,7 +108,7 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 	scenario(t, "commands and backups are for its data", func(u *user) {
 		u.leaveSlot2("own{{.Task.Slot}}")
 		s := u.state.View()
-		command, err := runs.CommandSpec(s, u.service("web"), &skepv1.RunCommandRequest{Command: []string{"migrate"}}, "x")
+		command, err := jobs.CommandSpec(s, u.service("web"), &skepv1.RunCommandRequest{Command: []string{"migrate"}}, "x")
 		u.must(err)
 		if source := command.GetTask().GetContainer().GetMounts()[0].GetSource(); source != "own2" {
 			u.Errorf("a command mounts %s", source)

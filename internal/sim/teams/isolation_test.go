@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/network/ports"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 	"github.com/skep-dev/skep/internal/sim/sequence"
 	"github.com/skep-dev/skep/internal/sim/slow"
@@ -112,7 +112,7 @@ func (s *swarm) checkBlog() {
 	state := s.state.View()
 	for t := range state.Tasks() {
 		name, c := t.GetServiceAnnotations().GetName(), t.GetSpec().GetContainer()
-		privileged := len(policy.HostAccess(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, policy.Allowance{})) > 0
+		privileged := len(admissionrules.HostAccess(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, admissionrules.Allowance{})) > 0
 		switch {
 		case strings.HasPrefix(name, "shop_"):
 		case privileged && (c.GetImage() != "busybox:1" || len(c.GetSecrets()) != 1 || !strings.HasSuffix(name, "agent")),

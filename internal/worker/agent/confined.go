@@ -6,8 +6,8 @@ import (
 	"path"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // confined returns the directories that the sources of a task's mounts must be in, by target.

@@ -15,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 

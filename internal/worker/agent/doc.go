@@ -3,5 +3,5 @@
 //
 // One goroutine owns each task. The session and the tasks share state only through the worker, whose maps are
 // guarded by a mutex. Tasks keep running without a manager and outlive the process: a restarted agent finds their
-// containers by label. core/lifecycle decides each task's next action.
+// containers by label. core/task/lifecycle decides each task's next action.
 package agent

@@ -8,8 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
+	"github.com/skep-dev/skep/internal/core/release/importpin"
 	"github.com/skep-dev/skep/internal/worker/hostfs"
 )
 
@@ -29,7 +29,7 @@ func importedData(task *api.Task) []string {
 	if task.GetServiceAnnotations().GetLabels()[adoptedspec.Label] == "" {
 		return nil
 	}
-	_, written := adopted.Paths(task.GetSpec())
+	_, written := importpin.Paths(task.GetSpec())
 	return written
 }
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // overlaysOf reports the overlays as available, if the rig's networks need that.

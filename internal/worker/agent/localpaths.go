@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/hostdirs"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/worker/hostfs"
 )
 

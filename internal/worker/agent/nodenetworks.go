@@ -7,7 +7,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 )
 
 // ofNode reports whether a swarm network is node-local, as with Docker's bridge, macvlan and ipvlan drivers. Each

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -18,7 +18,7 @@ import (
 // originalsOf returns the references that can replace an image of a task. There are none if it must be signed, because a
 // signature is for one digest.
 func originalsOf(task *api.Task, image string) []string {
-	if signed, err := trust.Check(task); err != nil || signed != "" || image != task.GetSpec().GetContainer().GetImage() {
+	if signed, err := signatures.Check(task); err != nil || signed != "" || image != task.GetSpec().GetContainer().GetImage() {
 		return nil
 	}
 	return imagecopies.Originals(task.GetServiceAnnotations(), image)

@@ -12,10 +12,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
@@ -100,7 +100,7 @@ func TestSignedImageHasNoOriginal(t *testing.T) {
 		given, err := proto.Marshal(&skepv1.TaskTrust{
 			Rule: &skepv1.TrustRule{Images: "*", Keys: []*skepv1.TrustedKey{{Der: der}}},
 			Known: &skepv1.ImageSignatures{
-				Signatures: []*skepv1.ImageSignature{{Type: trust.SimpleSigning, Payload: payload, Signature: signature}},
+				Signatures: []*skepv1.ImageSignature{{Type: signatures.SimpleSigning, Payload: payload, Signature: signature}},
 			},
 		})
 		if err != nil {

@@ -8,11 +8,11 @@ import (
 	"github.com/moby/moby/api/types/plugin"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/image/logins"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -37,7 +37,7 @@ func (m *managed) doPlugin(ctx context.Context, task *api.Task, p *imagespec.Plu
 		err = model.Errorf(model.Unimplemented, "this node cannot run plugins")
 	case action == lifecycle.Prepare:
 		next = api.TaskState_READY
-		_, err = trust.Check(task) // the registry client verifies the digest in the reference
+		_, err = signatures.Check(task) // the registry client verifies the digest in the reference
 	case action == lifecycle.Start:
 		from := runtime.PluginSource{
 			Remote: p.Remote, Name: name, Auth: logins.Decode(task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()),

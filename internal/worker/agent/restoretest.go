@@ -18,14 +18,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/apigrant"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/access/apigrant"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/secretenv"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
+	"github.com/skep-dev/skep/internal/core/task/secretenv"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/volumebackup"
 )
@@ -120,7 +120,7 @@ func (w *worker) testContainer(original *api.Task, command containeropt.Hook, di
 			bind(restoredDirectory(dir, m.GetSource()), m.GetTarget())
 		}
 	}
-	if opts.Digest, err = trust.Check(original); err != nil {
+	if opts.Digest, err = signatures.Check(original); err != nil {
 		return nil, err
 	}
 	opts.OnRoot, err = (&managed{w: w}).rootRule(task)

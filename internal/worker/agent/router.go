@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // Router is the node's HTTPS router.

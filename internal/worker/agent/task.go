@@ -14,13 +14,13 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/apisocket"
@@ -386,7 +386,7 @@ func (m *managed) createOptions(task *api.Task) (*runtime.CreateOptions, error) 
 	if err != nil {
 		return nil, err
 	}
-	if opts.Digest, err = trust.Check(task); err != nil {
+	if opts.Digest, err = signatures.Check(task); err != nil {
 		return nil, reason.Wrap(err, reason.New(reason.ImageUnavailable))
 	}
 	if opts.OnRoot, err = m.rootRule(task); err != nil {

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -83,7 +83,7 @@ func (t *Trust) Check(ctx context.Context, image string) (digest string, err err
 	}
 	own := here.Descriptor.Digest.String()
 	for _, name := range names {
-		rule := trust.RuleFor(rules, name)
+		rule := signatures.RuleFor(rules, name)
 		if rule == nil {
 			continue
 		}
@@ -109,7 +109,7 @@ func (t *Trust) Pin(ctx context.Context, ref string, auth *registry.AuthConfig) 
 		return ref, nil
 	}
 	rules, _ := t.ask(ctx, a, "")
-	rule := trust.RuleFor(rules, ref)
+	rule := signatures.RuleFor(rules, ref)
 	if rule == nil {
 		return ref, nil
 	}
@@ -151,11 +151,11 @@ func (a *Agent) namesOf(ctx context.Context, image string) ([]string, error) {
 func (t *Trust) check(ctx context.Context, a *Agent, rule *skepv1.TrustRule, image string) error {
 	digest := image[strings.LastIndexByte(image, '@')+1:]
 	_, known := t.ask(ctx, a, digest)
-	if trust.Refusal(rule, image, known) == "" {
+	if signatures.Refusal(rule, image, known) == "" {
 		return nil
 	}
 	found, err := t.fetch(ctx, a, image, nil)
-	why := trust.Refusal(rule, image, slices.Concat(known, found))
+	why := signatures.Refusal(rule, image, slices.Concat(known, found))
 	switch {
 	case why == "":
 		return nil
@@ -176,7 +176,7 @@ func (t *Trust) Learn(ctx context.Context, image string, auth *registry.AuthConf
 		return
 	}
 	rules, _ := t.ask(ctx, a, "")
-	if trust.RuleFor(rules, image) == nil {
+	if signatures.RuleFor(rules, image) == nil {
 		return
 	}
 	here, _, err := a.cfg.Engine.LocalImage(ctx, image)
@@ -201,7 +201,7 @@ func (t *Trust) fetch(ctx context.Context, a *Agent, image string, auth *registr
 	digest := image[strings.LastIndexByte(image, '@')+1:]
 	t.change(a, func(last *skepv1.RememberedTrust) {
 		of := &skepv1.ImageSignatures{Digest: digest, Signatures: found}
-		of.Signatures = trust.Merge(last.GetRules(), of, nil)
+		of.Signatures = signatures.Merge(last.GetRules(), of, nil)
 		last.Known = slices.DeleteFunc(last.GetKnown(), func(k *skepv1.ImageSignatures) bool { return k.GetDigest() == digest })
 		last.Known = append(last.GetKnown(), of)
 		last.Known = last.GetKnown()[max(0, len(last.GetKnown())-maxCachedSignatures):]

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
@@ -84,7 +84,7 @@ func TestTrust(t *testing.T) {
 		Rules: []*skepv1.TrustRule{{Images: "registry.test/*", Keys: []*skepv1.TrustedKey{{Der: der, Name: "cosign.pub"}}}},
 	}
 	check("not signed", "registry.test/web:1", "", "it has no signature by cosign.pub")
-	engine.Sign(digest, &skepv1.ImageSignature{Type: trust.SimpleSigning, Payload: payload, Signature: signature})
+	engine.Sign(digest, &skepv1.ImageSignature{Type: signatures.SimpleSigning, Payload: payload, Signature: signature})
 	check("signed", "registry.test/web:1", digest, "")
 	check("by its id", inspected.ID, digest, "")
 	check("no rule", "busybox:1", "", "")

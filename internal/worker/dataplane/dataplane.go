@@ -2,10 +2,10 @@
 // load balancing, a local bridge for egress, and ports published on the host and through the routing mesh. See
 // docs/understand/networks.md.
 //
-// Updates from the managers define the desired state (core/netplan), the kernel is reconciled with it, and two small
-// files record the leases. One mutex guards all state, including that of the subpackages; every method is safe for
-// concurrent use and may be repeated. Only Skep's own namespaces, links and nftables tables are modified, and the
-// rules of other firewalls only after `skep net allow`.
+// Updates from the managers define the desired state (core/network/netplan), the kernel is reconciled with it, and two
+// small files record the leases. One mutex guards all state, including that of the subpackages; every method is safe for
+// concurrent use and may be repeated. Only Skep's own namespaces, links and nftables tables are modified, and the rules
+// of other firewalls only after `skep net allow`.
 //
 // This package owns the order of operations (apply, converge), per-container state (leases, sandbox, change) and the
 // overlay networks (overlays, vip). Its subpackages do not depend on it:
@@ -47,10 +47,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netplan"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/worker/dataplane/dns"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"

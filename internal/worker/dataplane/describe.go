@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/localnet"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/gossip"
 )
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/worker/dataplane/dns"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/localnet"
 	"github.com/skep-dev/skep/internal/worker/dataplane/policy"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/dns"
 	"github.com/skep-dev/skep/internal/worker/dataplane/fastpath"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"

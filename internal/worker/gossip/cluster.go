@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 )
 
 // These are memberlist's callbacks. It calls them from its own goroutines, some while holding its lock, so they take

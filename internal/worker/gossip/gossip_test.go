@@ -18,7 +18,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 )
 
 // memory is an in-memory network. Packets to unknown addresses are lost, and connections to them are refused.

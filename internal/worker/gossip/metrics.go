@@ -3,7 +3,7 @@ package gossip
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 )
 
 // collector exports a Gossip's current state as metrics.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 )
 
 // syncFresh bulk syncs newly joined networks with all their members. A network without members stays pending until it

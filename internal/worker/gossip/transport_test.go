@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/skep-dev/skep/internal/core/netdb"
+	"github.com/skep-dev/skep/internal/core/network/netdb"
 )
 
 // openTransport opens a transport on a loopback address.

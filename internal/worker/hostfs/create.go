@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 )
 
 // Existing returns, for each of some clean absolute paths, that path if it exists, or else its nearest parent that does.

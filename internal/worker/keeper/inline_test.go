@@ -9,7 +9,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/skep-dev/skep/internal/core/dnsnames"
+	"github.com/skep-dev/skep/internal/core/network/dnsnames"
 )
 
 // A response that bypasses the dns.Server is the one that the server would have sent.

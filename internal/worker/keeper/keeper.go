@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/dnsnames"
+	"github.com/skep-dev/skep/internal/core/network/dnsnames"
 	"github.com/skep-dev/skep/internal/platform/detached"
 )
 

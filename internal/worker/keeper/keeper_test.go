@@ -19,7 +19,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/dnsnames"
+	"github.com/skep-dev/skep/internal/core/network/dnsnames"
 	"github.com/skep-dev/skep/internal/platform/detached"
 	"github.com/skep-dev/skep/internal/platform/process"
 )

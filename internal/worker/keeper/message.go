@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/dnsnames"
+	"github.com/skep-dev/skep/internal/core/network/dnsnames"
 )
 
 // Messages are sent with detached.Send. The daemon and the keeper may be of different versions, so fields may be added

@@ -18,7 +18,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/dnsnames"
+	"github.com/skep-dev/skep/internal/core/network/dnsnames"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/https/certs"
 )
 
 // The daemon completes the handshake that the router has begun to read, also after its own restart.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/access/signin"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/sim/fakeidp"
 )
 

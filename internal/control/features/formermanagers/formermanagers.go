@@ -1,4 +1,4 @@
-// Package formermanagers serves `skep nodes dismiss`. It has no state of its own; core/exposure owns the records.
+// Package formermanagers serves `skep nodes dismiss`. It has no state of its own; core/access/exposure owns the records.
 package formermanagers
 
 import (
@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/exposure"
+	"github.com/skep-dev/skep/internal/core/access/exposure"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )

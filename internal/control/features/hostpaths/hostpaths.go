@@ -16,10 +16,10 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -106,14 +106,14 @@ func check(ctx context.Context, s *store.Snapshot, req *skepv1.FindHostPathsRequ
 	if len(req.GetPaths()) > maxPaths || len(req.GetServices()) == 0 || len(req.GetServices()) > maxServices {
 		return model.Invalidf("name at most %d paths, and 1 to %d services that would mount them", maxPaths, maxServices)
 	}
-	rules := policy.Of(s)
+	rules := admissionrules.Of(s)
 	for _, p := range req.GetPaths() {
 		if !path.IsAbs(p) || len(p) > maxPathLength || strings.ContainsRune(p, 0) {
 			return model.Invalidf("%.100q is not an absolute path of at most %d bytes", p, maxPathLength)
 		}
 		refusal := func(service string) error {
 			spec := mounting(service, p)
-			return cmp.Or(admission.CheckPrivileges(ctx, s, nil, spec), policy.Refusal(service, rules.CheckBinds(spec)))
+			return cmp.Or(admission.CheckPrivileges(ctx, s, nil, spec), admissionrules.Refusal(service, rules.CheckBinds(spec)))
 		}
 		if !slices.ContainsFunc(req.GetServices(), func(service string) bool { return refusal(service) == nil }) {
 			return refusal(req.GetServices()[0])

@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -48,7 +48,7 @@ func (o *Server) ListRuns(ctx context.Context, req *skepv1.ListRunsRequest) (*sk
 	if !workload.HasRuns(service.GetSpec()) {
 		return nil, wire.ToStatus(notScheduled(service))
 	}
-	r := runs.Find(s, service.GetId())
+	r := jobs.Find(s, service.GetId())
 	tasks := slices.SortedFunc(s.TasksByService(service.GetId()), func(a, b *api.Task) int {
 		return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
 	})
@@ -75,7 +75,7 @@ func (o *Server) StartRun(ctx context.Context, req *skepv1.StartRunRequest) (*sk
 	resp := &skepv1.StartRunResponse{ServiceId: req.GetServiceId()}
 	err := o.edit(ctx, req.GetServiceId(), workload.Scheduled, func(service *api.Service, r *skepv1.JobRecord) (err error) {
 		resp.ServiceName = model.NameOf(service)
-		resp.Number, err = runs.Request(service, r, wire.PrincipalOf(ctx).GetWho())
+		resp.Number, err = jobs.Request(service, r, wire.PrincipalOf(ctx).GetWho())
 		return err
 	})
 	if err != nil {
@@ -89,7 +89,7 @@ func (o *Server) CancelRun(ctx context.Context, req *skepv1.CancelRunRequest) (*
 	resp := &skepv1.CancelRunResponse{ServiceId: req.GetServiceId()}
 	err := o.edit(ctx, req.GetServiceId(), workload.HasRuns, func(service *api.Service, r *skepv1.JobRecord) (err error) {
 		resp.ServiceName = model.NameOf(service)
-		resp.Number, err = runs.Cancel(service, r)
+		resp.Number, err = jobs.Cancel(service, r)
 		return err
 	})
 	if err != nil {
@@ -101,7 +101,7 @@ func (o *Server) CancelRun(ctx context.Context, req *skepv1.CancelRunRequest) (*
 // SetPaused pauses or resumes the schedule of a job.
 func (o *Server) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
 	err := o.edit(ctx, req.GetServiceId(), workload.Scheduled, func(_ *api.Service, r *skepv1.JobRecord) error {
-		runs.SetPaused(r, req.GetPaused())
+		jobs.SetPaused(r, req.GetPaused())
 		return nil
 	})
 	if err != nil {
@@ -130,11 +130,11 @@ func (o *Server) edit(
 		if !applies(service.GetSpec()) {
 			return notScheduled(service)
 		}
-		r := cmp.Or(runs.Find(s, id), new(skepv1.JobRecord))
+		r := cmp.Or(jobs.Find(s, id), new(skepv1.JobRecord))
 		if err := change(service, r); err != nil {
 			return err
 		}
-		return runs.Put(tx, o.random, id, r)
+		return jobs.Put(tx, o.random, id, r)
 	})
 	return err
 }
@@ -152,7 +152,7 @@ func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) 
 		if err != nil {
 			return err
 		}
-		if job.Spec, err = runs.CommandSpec(s, service, req, id[len(id)-5:]); err != nil {
+		if job.Spec, err = jobs.CommandSpec(s, service, req, id[len(id)-5:]); err != nil {
 			return err
 		}
 		if err := cmp.Or(admission.ValidateService(job.GetSpec()), admission.CheckService(s, job.GetSpec(), id),

@@ -12,13 +12,13 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/statebackup"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
@@ -99,7 +99,7 @@ func TestUpdateDuringRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, state, func(tx *store.Tx) error {
-		return runs.Decide(runs.View{State: tx.Snapshot(), ServiceID: id, Clock: tx.Now()}, tx.Now()).Apply(tx, rand.Reader)
+		return jobs.Decide(jobs.View{State: tx.Snapshot(), ServiceID: id, Clock: tx.Now()}, tx.Now()).Apply(tx, rand.Reader)
 	})
 	spec.GetTask().GetContainer().Env = []string{"A=1"}
 	update := &api.UpdateServiceRequest{ServiceId: id, ServiceVersion: read, Spec: spec}
@@ -115,9 +115,9 @@ func TestUpdateDuringRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	restored := store.Decode(saved.GetStore(), state.View().Index())
-	plan := runs.Decide(runs.View{State: restored, ServiceID: id, Clock: later}, later)
+	plan := jobs.Decide(jobs.View{State: restored, ServiceID: id, Clock: later}, later)
 	if plan.Started != nil || plan.Skipped || !slices.ContainsFunc(plan.Record.GetRuns(), func(r *skepv1.JobRun) bool {
-		return r.GetState() == runs.Stopped
+		return r.GetState() == jobs.Stopped
 	}) {
 		t.Errorf("after a restore, the record is %v", plan.Record)
 	}
@@ -134,8 +134,8 @@ func TestCancelRun(t *testing.T) {
 	req := &skepv1.CancelRunRequest{ServiceId: command.GetServiceId()}
 	decide := func() {
 		write(t, state, func(tx *store.Tx) error {
-			v := runs.View{State: tx.Snapshot(), ServiceID: req.GetServiceId(), Clock: tx.Now(), Since: tx.Now()}
-			return runs.Decide(v, tx.Now()).Apply(tx, rand.Reader)
+			v := jobs.View{State: tx.Snapshot(), ServiceID: req.GetServiceId(), Clock: tx.Now(), Since: tx.Now()}
+			return jobs.Decide(v, tx.Now()).Apply(tx, rand.Reader)
 		})
 	}
 	decide()
@@ -147,7 +147,7 @@ func TestCancelRun(t *testing.T) {
 		t.Fatalf("got %v, %v", resp, err)
 	}
 	decide()
-	if run := runs.Newest(runs.Find(state.View(), req.GetServiceId())); run.GetState() != runs.Stopped || run.GetEnded() == nil {
+	if run := jobs.Newest(jobs.Find(state.View(), req.GetServiceId())); run.GetState() != jobs.Stopped || run.GetEnded() == nil {
 		t.Errorf("the run is %v", run)
 	}
 	_, err = server.CancelRun(anna, req)

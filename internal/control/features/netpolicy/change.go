@@ -14,14 +14,14 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -187,7 +187,7 @@ func changeEgress(p *skepv1.SwarmPolicy, rules []*skepv1.OutwardRule) error {
 		p.Egress = slices.DeleteFunc(p.GetEgress(), func(r *skepv1.OutwardRule) bool {
 			return policyedit.SameScope(r, rule) && (r.GetWarn() || !rule.GetWarn())
 		})
-		if o, err := reach.ParseEgress(rule.GetRule()); err != nil || !o.Unrestricted() {
+		if o, err := netpolicy.ParseEgress(rule.GetRule()); err != nil || !o.Unrestricted() {
 			p.Egress = append(p.Egress, model.Clone(rule))
 		}
 	}
@@ -202,7 +202,7 @@ func CheckEnforced(tx *store.Tx) error {
 			return nil
 		}
 	}
-	hasRules := s.NetPolicy().GetClosesNew() || len(reach.Enforced(s.NetPolicy(), teams.Of(s))) > 0
+	hasRules := s.NetPolicy().GetClosesNew() || len(netpolicy.Enforced(s.NetPolicy(), teams.Of(s))) > 0
 	if !slices.ContainsFunc(tx.Events(), func(e model.Event) bool {
 		n, _ := e.New.(*api.Network)
 		r, _ := e.New.(*api.Resource)
@@ -227,7 +227,7 @@ func Consequences(before, after *store.Snapshot) []string {
 			}
 		}
 	}
-	was, now := reach.RulesIn(before), reach.RulesIn(after)
+	was, now := netpolicy.RulesIn(before), netpolicy.RulesIn(after)
 	var restricted, freed []string
 	for service := range after.Services() {
 		a := service.GetSpec().GetAnnotations()

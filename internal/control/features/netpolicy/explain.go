@@ -11,15 +11,15 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/reach"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -32,7 +32,7 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	q := &question{s: s, owners: teams.Of(s.Whole()), answer: new(skepv1.ExplainReachResponse), rules: reach.RulesIn(s)}
+	q := &question{s: s, owners: teams.Of(s.Whole()), answer: new(skepv1.ExplainReachResponse), rules: netpolicy.RulesIn(s)}
 	if req.GetFrom() != outside {
 		if q.from, err = serviceNamed(s, req.GetFrom()); err != nil {
 			return nil, wire.ToStatus(err)
@@ -52,7 +52,7 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 		return nil, wire.ToStatus(model.Invalidf("%s: for an address, only TCP ports can be explained: leave out /udp", req.GetTo()))
 	}
 	if some {
-		if q.ports, err = reach.ParsePort(port); err != nil {
+		if q.ports, err = netpolicy.ParsePort(port); err != nil {
 			return nil, wire.ToStatus(model.Invalidf("%v", err))
 		}
 	}
@@ -92,10 +92,10 @@ func addressOf(text string) (netip.AddrPort, bool) {
 type question struct {
 	s      *store.Snapshot
 	owners teams.Owners
-	rules  reach.Rules
+	rules  netpolicy.Rules
 	// from is nil for clients outside the swarm.
 	from, to *api.Service
-	ports    []reach.Port // none for any
+	ports    []netpolicy.Port // none for any
 	// byAddress is set if the query names one address of the destination.
 	byAddress bool
 	answer    *skepv1.ExplainReachResponse
@@ -119,13 +119,13 @@ const httpsPort = 443
 
 // explainEgress evaluates egress to an external address, and to a TCP port on it unless that is 0.
 func (q *question) explainEgress(at netip.AddrPort) {
-	a, addr, protocol := q.from.GetSpec().GetAnnotations(), at.Addr(), uint32(reach.TCP)
+	a, addr, protocol := q.from.GetSpec().GetAnnotations(), at.Addr(), uint32(netpolicy.TCP)
 	q.answer.From, q.answer.To = a.GetName(), at.String()
 	if at.Port() == 0 {
 		q.answer.To, protocol = addr.String(), 0
 	}
-	lets := func(o reach.Egress) bool { return o.Allows(addr, protocol, uint32(at.Port())) }
-	own, err := reach.ParseEgress(a.GetLabels()[netspec.EgressLabel])
+	lets := func(o netpolicy.Egress) bool { return o.Allows(addr, protocol, uint32(at.Port())) }
+	own, err := netpolicy.ParseEgress(a.GetLabels()[netspec.EgressLabel])
 	if at.Port() == 0 && q.rules.EgressOf(a).AtPorts(addr) {
 		defer func() {
 			q.answer.Reasons = append(q.answer.Reasons,
@@ -138,8 +138,8 @@ func (q *question) explainEgress(at netip.AddrPort) {
 	case err != nil || !lets(own):
 		q.no("its label %s=%s forbids it", egressKey(a), a.GetLabels()[netspec.EgressLabel])
 	case !lets(q.rules.Of(a.GetName())):
-		for _, rule := range reach.Enforced(q.s.NetPolicy(), q.owners) {
-			if o, err := reach.ParseEgress(rule.GetRule()); (err != nil || !lets(o)) &&
+		for _, rule := range netpolicy.Enforced(q.s.NetPolicy(), q.owners) {
+			if o, err := netpolicy.ParseEgress(rule.GetRule()); (err != nil || !lets(o)) &&
 				q.owners.Restricts(rule.GetTeam(), rule.GetStack(), a.GetName()) {
 				subject := "all services"
 				if rule.GetStack() != "" || rule.GetTeam() != "" {
@@ -213,7 +213,7 @@ func (q *question) routed() {
 	}
 	for _, r := range health.Routes(health.Input{State: q.s}, time.Time{}).GetRoutes() {
 		if r.GetService() != fullName(q.to) || !slices.ContainsFunc(r.GetPorts(), func(port uint32) bool {
-			return len(q.ports) == 0 || slices.ContainsFunc(q.ports, func(p reach.Port) bool { return p.Has(reach.TCP, port) })
+			return len(q.ports) == 0 || slices.ContainsFunc(q.ports, func(p netpolicy.Port) bool { return p.Has(netpolicy.TCP, port) })
 		}) {
 			continue
 		}
@@ -286,9 +286,9 @@ func (q *question) within(n *api.Network) {
 }
 
 // lets reports whether a source has one of the ports asked for.
-func (q *question) lets(s reach.Source) bool {
+func (q *question) lets(s netpolicy.Source) bool {
 	return len(q.ports) == 0 ||
-		slices.ContainsFunc(q.ports, func(p reach.Port) bool { return s.Allows(p.Protocol, p.From) && s.Allows(p.Protocol, p.To) })
+		slices.ContainsFunc(q.ports, func(p netpolicy.Port) bool { return s.Allows(p.Protocol, p.From) && s.Allows(p.Protocol, p.To) })
 }
 
 // published evaluates the destination's published ports, which are reachable from anywhere.
@@ -300,11 +300,11 @@ func (q *question) published() {
 		}
 		target := targetOf(p)
 		protocol := target.Protocol
-		if len(q.ports) > 0 && !slices.ContainsFunc(q.ports, func(p reach.Port) bool { return p.Has(protocol, target.From) }) ||
+		if len(q.ports) > 0 && !slices.ContainsFunc(q.ports, func(p netpolicy.Port) bool { return p.Has(protocol, target.From) }) ||
 			p.GetPublishedPort() == 0 {
 			continue
 		}
-		at := reach.Port{Protocol: protocol, From: p.GetPublishedPort(), To: p.GetPublishedPort()}
+		at := netpolicy.Port{Protocol: protocol, From: p.GetPublishedPort(), To: p.GetPublishedPort()}
 		if q.everywhere() {
 			q.yes("its port %s is published: any client that reaches the nodes can connect on port %s", target, at)
 		} else {
@@ -314,11 +314,11 @@ func (q *question) published() {
 }
 
 // targetOf returns the container's port that a published port leads to.
-func targetOf(p *api.PortConfig) reach.Port {
+func targetOf(p *api.PortConfig) netpolicy.Port {
 	protocol := map[api.PortConfig_Protocol]uint32{
-		api.PortConfig_TCP: reach.TCP, api.PortConfig_UDP: reach.UDP, api.PortConfig_SCTP: reach.SCTP,
+		api.PortConfig_TCP: netpolicy.TCP, api.PortConfig_UDP: netpolicy.UDP, api.PortConfig_SCTP: netpolicy.SCTP,
 	}[p.GetProtocol()]
-	return reach.Port{Protocol: protocol, From: p.GetTargetPort(), To: p.GetTargetPort()}
+	return netpolicy.Port{Protocol: protocol, From: p.GetTargetPort(), To: p.GetTargetPort()}
 }
 
 // egressKey returns the name of a service's egress label as its user wrote it.

@@ -14,14 +14,14 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -93,9 +93,9 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 func fullName(s *api.Service) string { return s.GetSpec().GetAnnotations().GetName() }
 
 // sourcesOf returns the sources that a service allows. An invalid label allows none.
-func sourcesOf(owners teams.Owners, s *api.Service) []reach.Source {
+func sourcesOf(owners teams.Owners, s *api.Service) []netpolicy.Source {
 	a := s.GetSpec().GetAnnotations()
-	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
+	sources, err := netpolicy.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
 	if err != nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func letIn(owners teams.Owners, service *api.Service, others []*api.Service) (al
 	more := 0
 	for _, other := range others {
 		name := fullName(other)
-		if other == service || slices.ContainsFunc(sources, func(s reach.Source) bool { return s.Matches(owners, name) }) {
+		if other == service || slices.ContainsFunc(sources, func(s netpolicy.Source) bool { return s.Matches(owners, name) }) {
 			continue
 		}
 		if len(refused) < health.MaxNamed {
@@ -132,7 +132,7 @@ func unknownSources(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpe
 	if a.GetLabels()[netspec.ReachLabel] == "" {
 		return nil
 	}
-	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
+	sources, err := netpolicy.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
 	if err != nil {
 		return []string{fmt.Sprintf("service %s: label %s allows no traffic: %v", a.GetName(), netspec.ReachLabel, err)}
 	}
@@ -148,7 +148,7 @@ func unknownSources(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpe
 
 // leaving lists the nodes that will lose tasks because they do not enforce network policies.
 func leaving(s *store.Snapshot) []string {
-	rules := reach.RulesIn(s)
+	rules := netpolicy.RulesIn(s)
 	var out []string
 	for n := range s.Nodes() {
 		if netspec.EnforcesPolicies(n.GetDescription()) {
@@ -194,5 +194,5 @@ func spell(name, stack string) string {
 	if stack == "" {
 		return name
 	}
-	return reach.Peer{Service: name}.String()
+	return netpolicy.Peer{Service: name}.String()
 }

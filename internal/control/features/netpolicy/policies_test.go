@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/reach"
+	core "github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -184,7 +184,7 @@ func TestEgressRulesIgnoreCase(t *testing.T) {
 		fixture.WantStatus(t, err, codes.OK, "")
 	}
 	set("Shop", "none")
-	rules := reach.RulesIn(state.View())
+	rules := core.RulesIn(state.View())
 	for _, service := range []string{"shop_web", "Shop_web", "SHOP_web"} {
 		if rules.Of(service).Unrestricted() {
 			t.Errorf("the rule does not apply to %s", service)

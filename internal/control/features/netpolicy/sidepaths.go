@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 // This file explains the paths that need no network in common: the ingress network and each node's local network. Only an
@@ -36,7 +36,7 @@ func (q *question) overIngress() {
 		return
 	}
 	guarded := q.inClosed(q.to) || q.owners.Stack(fullName(q.to)) != "" // older nodes limit a team's tasks to these ports
-	if !guarded || q.lets(reach.Source{Ports: meshTargets(q.to)}) {
+	if !guarded || q.lets(netpolicy.Source{Ports: meshTargets(q.to)}) {
 		q.sidePath("both publish ports, so %s reaches the addresses of %s in the ingress network", fullName(q.from), fullName(q.to))
 	}
 }
@@ -98,8 +98,8 @@ func (q *question) nodesOf(s *api.Service) []*api.Node {
 }
 
 // meshTargets returns the ports of a service's containers that the routing mesh leads to.
-func meshTargets(s *api.Service) []reach.Port {
-	var out []reach.Port
+func meshTargets(s *api.Service) []netpolicy.Port {
+	var out []netpolicy.Port
 	for _, p := range s.GetEndpoint().GetPorts() {
 		if p.GetPublishMode() == api.PortConfig_INGRESS {
 			out = append(out, targetOf(p))
@@ -127,7 +127,7 @@ func (q *question) explainAddress(at netip.AddrPort) error {
 	}
 	q.byAddress, q.answer.From, q.answer.To = true, fullName(q.from), at.Addr().String()
 	if port := uint32(at.Port()); port != 0 {
-		q.answer.To, q.ports = at.String(), []reach.Port{{Protocol: reach.TCP, From: port, To: port}}
+		q.answer.To, q.ports = at.String(), []netpolicy.Port{{Protocol: netpolicy.TCP, From: port, To: port}}
 	}
 	where := fmt.Sprintf("it is an address of %s in the network %s", fullName(q.to), model.NameOf(network))
 	switch {

@@ -11,13 +11,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -85,8 +85,8 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 }
 
 // ruleOf returns the rule for a valid consent.
-func ruleOf(consent string) policy.Rule {
-	r, _ := policy.ForConsent(containeropt.Consent(consent))
+func ruleOf(consent string) admissionrules.Rule {
+	r, _ := admissionrules.ForConsent(containeropt.Consent(consent))
 	return r
 }
 
@@ -99,21 +99,21 @@ func exception(req *skepv1.ChangeConsentsRequest) string {
 }
 
 // allow removes a consent rule, or gives it an exception for a team or stack.
-func allow(p *skepv1.SwarmPolicy, r policy.Rule, req *skepv1.ChangeConsentsRequest) {
+func allow(p *skepv1.SwarmPolicy, r admissionrules.Rule, req *skepv1.ChangeConsentsRequest) {
 	if req.GetStack() == "" {
 		removeRule(p, r, req.GetTeam())
 	}
 	if slices.Contains(p.GetAllow(), string(r.Consent)) {
 		return
 	}
-	set := cmp.Or(policy.FromPolicy(p).Setting(r.Name), &skepv1.RuleSetting{Rule: r.Name})
+	set := cmp.Or(admissionrules.FromPolicy(p).Setting(r.Name), &skepv1.RuleSetting{Rule: r.Name})
 	set.Except = append(set.Except, exception(req))
 	setRule(p, set)
 }
 
 // disallow sets a consent rule for the swarm, or reverts allow for a team or stack.
-func disallow(p *skepv1.SwarmPolicy, r policy.Rule, req *skepv1.ChangeConsentsRequest) error {
-	to, set := exception(req), policy.FromPolicy(p).Setting(r.Name)
+func disallow(p *skepv1.SwarmPolicy, r admissionrules.Rule, req *skepv1.ChangeConsentsRequest) error {
+	to, set := exception(req), admissionrules.FromPolicy(p).Setting(r.Name)
 	excepted := slices.IndexFunc(set.GetExcept(), func(name string) bool { return strings.EqualFold(name, to) })
 	switch {
 	case to == "":
@@ -147,7 +147,7 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 		slices.Sort(users[c])
 		resp.Consents = append(resp.Consents, &skepv1.ConsentInfo{
 			Name: string(c), Meaning: c.Meaning(), Services: users[c], Allowed: slices.Contains(s.Consents(), c),
-			Except: policy.Of(s).Setting(ruleOf(string(c)).Name).GetExcept(),
+			Except: admissionrules.Of(s).Setting(ruleOf(string(c)).Name).GetExcept(),
 		})
 	}
 	return resp

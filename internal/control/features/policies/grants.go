@@ -7,13 +7,13 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
-	"github.com/skep-dev/skep/internal/core/grants"
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/grants"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // ChangeStackGrants adds grants or revokes them.
@@ -81,6 +81,6 @@ func usesGrant(s *store.Snapshot, spec *api.ServiceSpec, g *skepv1.StackGrant) b
 		return slices.ContainsFunc(model.NetworksOf(spec), func(a *api.NetworkAttachmentConfig) bool { return a.GetTarget() == id })
 	default:
 		isOwn := teams.Of(s).Grants(g.GetStack(), spec.GetAnnotations().GetName())
-		return isOwn && slices.ContainsFunc(c.GetCapabilityAdd(), policy.IsDefaultCapability)
+		return isOwn && slices.ContainsFunc(c.GetCapabilityAdd(), admissionrules.IsDefaultCapability)
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -49,7 +49,7 @@ func (p *Rules) ListPolicies(ctx context.Context, _ *skepv1.ListPoliciesRequest)
 		limited := len(p.GetStacks()) > 0
 		p.Stacks, p.Except = visibleNames(s, visibility, p.GetStacks()), visibleNames(s, visibility, p.GetExcept())
 		if limited && len(p.GetStacks()) == 0 {
-			p.Mode = string(policy.Off)
+			p.Mode = string(admissionrules.Off)
 		}
 	}
 	return resp, nil
@@ -79,13 +79,13 @@ func (p *Rules) ChangePolicies(ctx context.Context, req *skepv1.ChangePoliciesRe
 
 func changeRules(p *skepv1.SwarmPolicy, req *skepv1.ChangePoliciesRequest) error {
 	remove := slices.Clone(req.GetRemove())
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		if req.GetOnly() && r.Consent == "" { // unlisted consent rules stay: removing one would grant access to nodes
 			remove = append(remove, r.Name)
 		}
 	}
 	for _, name := range remove {
-		r, err := policy.ByName(name)
+		r, err := admissionrules.ByName(name)
 		if err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func changeRules(p *skepv1.SwarmPolicy, req *skepv1.ChangePoliciesRequest) error
 	}
 	seen := map[[2]string]bool{}
 	for _, given := range req.GetSet() {
-		set, err := policy.Read(given)
+		set, err := admissionrules.Read(given)
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func settingOf(rule, team string) func(*skepv1.RuleSetting) bool {
 }
 
 // removeRule removes a team's setting of a rule, or the swarm's. The latter grants the consent that the rule guards.
-func removeRule(p *skepv1.SwarmPolicy, r policy.Rule, team string) {
+func removeRule(p *skepv1.SwarmPolicy, r admissionrules.Rule, team string) {
 	p.Admission = slices.DeleteFunc(p.GetAdmission(), settingOf(r.Name, team))
 	if r.Consent != "" && team == "" && !slices.Contains(p.GetAllow(), string(r.Consent)) {
 		p.Allow = append(p.Allow, string(r.Consent))
@@ -122,14 +122,14 @@ func removeRule(p *skepv1.SwarmPolicy, r policy.Rule, team string) {
 // setRule replaces a valid setting. That of the swarm revokes the consent that the rule guards.
 func setRule(p *skepv1.SwarmPolicy, set *skepv1.RuleSetting) {
 	p.Admission = append(slices.DeleteFunc(p.GetAdmission(), settingOf(set.GetRule(), set.GetTeam())), set)
-	if r, _ := policy.ByName(set.GetRule()); set.GetTeam() == "" {
+	if r, _ := admissionrules.ByName(set.GetRule()); set.GetTeam() == "" {
 		p.Allow = slices.DeleteFunc(p.GetAllow(), func(c string) bool { return c == string(r.Consent) })
 	}
 }
 
 // policyList returns all rules and then the settings of teams, with their violations among the existing services.
 func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
-	set := policy.Of(s)
+	set := admissionrules.Of(s)
 	found := map[[2]string][]*skepv1.PolicyFinding{}
 	for service := range s.Services() {
 		name := service.GetSpec().GetAnnotations().GetName()
@@ -139,11 +139,11 @@ func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 		}
 	}
 	var ofSwarm, ofTeams []*skepv1.PolicyInfo
-	for _, r := range policy.Rules() {
-		ofSwarm = append(ofSwarm, &skepv1.PolicyInfo{Rule: r.Name, Meaning: r.Meaning, Mode: string(policy.Off), Values: r.Default})
+	for _, r := range admissionrules.Rules() {
+		ofSwarm = append(ofSwarm, &skepv1.PolicyInfo{Rule: r.Name, Meaning: r.Meaning, Mode: string(admissionrules.Off), Values: r.Default})
 		for _, setting := range set.Settings(r) {
 			info := &skepv1.PolicyInfo{
-				Rule: r.Name, Meaning: r.Meaning, Mode: string(policy.ModeOf(setting)), Values: r.ValuesOf(setting), Team: setting.GetTeam(),
+				Rule: r.Name, Meaning: r.Meaning, Mode: string(admissionrules.ModeOf(setting)), Values: r.ValuesOf(setting), Team: setting.GetTeam(),
 				Stacks: setting.GetStacks(), Except: setting.GetExcept(), Findings: found[[2]string{r.Name, setting.GetTeam()}],
 			}
 			slices.SortStableFunc(info.GetFindings(), func(a, b *skepv1.PolicyFinding) int {
@@ -161,13 +161,13 @@ func policyList(s *store.Snapshot) *skepv1.ListPoliciesResponse {
 
 // Notes describes a service's rule violations. These exist if the service predates a rule, or the rule only warns.
 func Notes(s *store.Snapshot, service *api.Service) []string {
-	set := policy.Of(s)
+	set := admissionrules.Of(s)
 	found := slices.Concat(set.Check(service.GetSpec(), service.GetSpec()), rootTasks(s, set, service))
-	return append(policy.Warnings(model.NameOf(service), found), swarmpolicy.Warnings(s, service.GetSpec())...)
+	return append(admissionrules.Warnings(model.NameOf(service), found), swarmpolicy.Warnings(s, service.GetSpec())...)
 }
 
 // rootTasks returns a finding if a node reported that the service's containers run as root despite a warning rule.
-func rootTasks(s *store.Snapshot, set policy.Set, service *api.Service) []policy.Finding {
+func rootTasks(s *store.Snapshot, set admissionrules.Set, service *api.Service) []admissionrules.Finding {
 	for t := range s.TasksByService(service.GetId()) {
 		if orch.Runs(t, s.Node(t.GetNodeId())) && reason.OfTask(t).Has(reason.RunsAsRoot) {
 			return set.RootFindings(model.NameOf(service), t.GetSpec().GetContainer().GetImage())

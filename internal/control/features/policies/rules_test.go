@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -155,8 +155,8 @@ func TestPolicyFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for rule, want := range map[string]policy.Mode{
-		"no-low-ports": policy.Warn, "limits-required": policy.Off, "no-devices": policy.Off, "no-privileged": policy.Enforce,
+	for rule, want := range map[string]admissionrules.Mode{
+		"no-low-ports": admissionrules.Warn, "limits-required": admissionrules.Off, "no-devices": admissionrules.Off, "no-privileged": admissionrules.Enforce,
 	} {
 		if got := ruled(t, resp, rule); got != string(want) {
 			t.Errorf("%s: %s, want %s", rule, got, want)

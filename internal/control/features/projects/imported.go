@@ -7,9 +7,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/imported"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/imported"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -48,7 +48,7 @@ func (o *Server) SetImportedProject(ctx context.Context, req *skepv1.ImportedPro
 		if err := imported.Records().Put(tx, o.random, req.GetStack(), req); err != nil {
 			return err
 		}
-		return limits.CheckRecords(tx.Snapshot(), model.ImportedProjectKind, req.GetStack(), "records of imported projects")
+		return quotas.CheckRecords(tx.Snapshot(), model.ImportedProjectKind, req.GetStack(), "records of imported projects")
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

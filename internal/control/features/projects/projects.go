@@ -14,11 +14,11 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/release/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -75,7 +75,7 @@ func (o *Server) SetProjectVolumes(ctx context.Context, req *skepv1.ProjectVolum
 		if len(names) == 0 { // it only removes records
 			return nil
 		}
-		return limits.CheckRecords(tx.Snapshot(), model.ProjectVolumeKind, req.GetStack(), "records of project volumes")
+		return quotas.CheckRecords(tx.Snapshot(), model.ProjectVolumeKind, req.GetStack(), "records of project volumes")
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

@@ -13,13 +13,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -46,7 +46,7 @@ func (o *Server) ListLimits(ctx context.Context, _ *skepv1.ListLimitsRequest) (*
 		return nil, wire.ToStatus(err)
 	}
 	resp := new(skepv1.ListLimitsResponse)
-	for _, q := range limits.Quotas(s) {
+	for _, q := range quotas.Quotas(s) {
 		if visibility.SeesRule(s, q.Team, q.Stack) && (q.Team == "" || visibility.HoldsTeam(users.TeamNamed(s.Policy(), q.Team))) {
 			resp.Limits = append(resp.Limits, limitInfo(s, q))
 		}
@@ -54,8 +54,8 @@ func (o *Server) ListLimits(ctx context.Context, _ *skepv1.ListLimitsRequest) (*
 	return resp, nil
 }
 
-func limitInfo(s *store.Snapshot, q limits.Quota) *skepv1.LimitInfo {
-	used, problems := limits.Used(s, q)
+func limitInfo(s *store.Snapshot, q quotas.Quota) *skepv1.LimitInfo {
+	used, problems := quotas.Used(s, q)
 	return &skepv1.LimitInfo{Stack: q.Stack, Team: q.Team, Warn: q.Warn, Most: q.Most, Used: used, Problems: problems}
 }
 
@@ -68,7 +68,7 @@ func (o *Server) SetLimit(ctx context.Context, req *skepv1.SetLimitRequest) (*sk
 	if err != nil {
 		return nil, err
 	}
-	for _, q := range limits.Quotas(result.After) {
+	for _, q := range quotas.Quotas(result.After) {
 		if info := limitInfo(result.After, q); policyedit.SameScope(info, req) {
 			return info, nil
 		}
@@ -110,7 +110,7 @@ func changed(old *skepv1.Amounts, req *skepv1.SetLimitRequest) (*skepv1.Amounts,
 	proto.Merge(most, old)
 	proto.Merge(most, req.GetMost())
 	for _, name := range req.GetLift() {
-		a, err := limits.AmountNamed(name)
+		a, err := quotas.AmountNamed(name)
 		if err != nil {
 			return nil, err
 		}
@@ -143,8 +143,8 @@ func Notes(s *store.Snapshot, service *api.Service) []string {
 		grow = "grow, nor run on more nodes"
 	}
 	var notes []string
-	for _, q := range limits.Of(s, model.NameOf(service)) {
-		if _, problems := limits.Used(s, q); len(problems) > 0 {
+	for _, q := range quotas.Of(s, model.NameOf(service)) {
+		if _, problems := quotas.Used(s, q); len(problems) > 0 {
 			notes = append(notes, fmt.Sprintf("the limit of %s lets it shrink, but not %s: %s; an admin can raise the limit (%s)",
 				q, grow, health.FewOf(problems), q.Command()))
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/insight"
-	"github.com/skep-dev/skep/internal/core/limits"
+	core "github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -79,7 +79,7 @@ func TestExplainHeldBack(t *testing.T) {
 	stops := fixture.Task("t1", "gone", 1, api.TaskState_REMOVE, api.TaskState_RUNNING)
 	stops.ServiceAnnotations = &api.Annotations{Name: "shop_old"}
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		return errors.Join(limits.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &one}}),
+		return errors.Join(core.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &one}}),
 			tx.Create(stops), tx.Create(fixture.Task("t2", "s", 1, api.TaskState_READY, api.TaskState_READY)))
 	}); err != nil {
 		t.Fatal(err)

@@ -1,5 +1,5 @@
 // Package rebalancing serves `skep rebalance`. Each request starts the moves that can start now, so a client repeats it
-// until none are left. Package core/moves decides; there is no state here.
+// until none are left. Package core/task/rebalance decides; there is no state here.
 package rebalancing
 
 import (
@@ -14,9 +14,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/rebalance"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -41,7 +41,7 @@ func (r *Server) Rebalance(ctx context.Context, req *skepv1.RebalanceRequest) (*
 		return nil, wire.ToStatus(err)
 	}
 	// The plan is made outside the transaction, which would hold up other writes for as long.
-	plan := moves.Rebalance(preview.Moves(s, time.Now()), services, named)
+	plan := rebalance.Rebalance(preview.Moves(s, time.Now()), services, named)
 	resp := &skepv1.RebalanceResponse{Running: describe(s, plan.Running), Planned: describe(s, plan.Planned)}
 	for _, k := range plan.Skipped {
 		resp.Skipped = append(resp.Skipped, &skepv1.SkippedService{
@@ -51,12 +51,12 @@ func (r *Server) Rebalance(ctx context.Context, req *skepv1.RebalanceRequest) (*
 	if req.GetDryRun() || len(plan.Next) == 0 {
 		return resp, nil
 	}
-	var started []moves.Move
+	var started []rebalance.Move
 	err = r.state.Update(ctx, func(tx *store.Tx) error {
-		started = slices.DeleteFunc(slices.Clone(plan.Next), func(m moves.Move) bool {
+		started = slices.DeleteFunc(slices.Clone(plan.Next), func(m rebalance.Move) bool {
 			return tx.Snapshot().Task(m.Task.GetId()).GetMeta().GetVersion().GetIndex() != m.Task.GetMeta().GetVersion().GetIndex()
 		})
-		return tx.Apply(moves.Requests(started))
+		return tx.Apply(rebalance.Requests(started))
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -86,7 +86,7 @@ func selected(s *store.Snapshot, targets []string) (services []*api.Service, nam
 	}), named, nil
 }
 
-func describe(s *store.Snapshot, list []moves.Move) []*skepv1.TaskMove {
+func describe(s *store.Snapshot, list []rebalance.Move) []*skepv1.TaskMove {
 	var out []*skepv1.TaskMove
 	for _, m := range list {
 		out = append(out, &skepv1.TaskMove{

@@ -5,11 +5,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/overlap"
-	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/task/startfirst"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -30,26 +30,26 @@ func (t *stackTrial) noteOverlaps(anonymous map[*skepv1.PlannedStep][]*skepv1.An
 
 // noteOverlap marks a step if its service starts first by default, and adds a note if none of its tasks has done so yet.
 func (t *stackTrial) noteOverlap(step *skepv1.PlannedStep, updated *api.Service) {
-	if spec := updated.GetSpec(); spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST || !overlap.ByDefault(spec) {
+	if spec := updated.GetSpec(); spec.GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST || !startfirst.ByDefault(spec) {
 		return
 	}
 	for task := range present(t.before, updated.GetId()) {
-		if !overlap.Allows(task, t.before.Node(task.GetNodeId())) {
+		if !startfirst.Allows(task, t.before.Node(task.GetNodeId())) {
 			return
 		}
 	}
 	step.Overlaps = true
 	if !slices.ContainsFunc(slices.Collect(t.before.TasksByService(updated.GetId())), workload.OverlapsByDefault) {
-		warn(step, warning.Overlap, "note: service "+model.NameOf(updated)+": "+overlap.Notice)
+		warn(step, warning.Overlap, "note: service "+model.NameOf(updated)+": "+startfirst.Notice)
 	}
 }
 
 // noteOutage notes that the only task of a service with a route stops first, although it has started first by default.
 func (t *stackTrial) noteOutage(step *skepv1.PlannedStep, updated *api.Service) {
 	spec, old := updated.GetSpec(), t.before.Service(updated.GetId()).GetSpec()
-	hasOverlapped := overlap.ByDefault(old) ||
+	hasOverlapped := startfirst.ByDefault(old) ||
 		slices.ContainsFunc(slices.Collect(present(t.before, updated.GetId())), workload.OverlapsByDefault)
-	stopsFirst := !overlap.ByDefault(spec) && spec.GetUpdate().GetOrder() != api.UpdateConfig_START_FIRST
+	stopsFirst := !startfirst.ByDefault(spec) && spec.GetUpdate().GetOrder() != api.UpdateConfig_START_FIRST
 	if hasOverlapped && stopsFirst && model.Replicas(spec) == 1 && routes.Labeled(updated) {
 		warn(step, warning.Note, "note: service "+model.NameOf(updated)+" no longer starts first, because it cannot or must not run twice: "+
 			"in this and later releases, its route is down until the new task is ready")

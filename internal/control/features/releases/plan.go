@@ -21,29 +21,29 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/core/alloc"
-	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/backup/restores"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/labels"
-	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/reruns"
-	"github.com/skep-dev/skep/internal/core/restores"
-	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/network/alloc"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/standby"
+	"github.com/skep-dev/skep/internal/core/storage/standby"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/task/autoscale"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -73,7 +73,8 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if req.GetStack() == "" && (req.GetPrune() || len(req.GetNetworks())+len(req.GetSecrets())+len(req.GetConfigs()) > 0) {
 		return nil, wire.ToStatus(model.Invalidf("no stack given"))
 	}
-	if err := deployments.CheckSize(req.GetStack(), len(req.GetServices()), len(slices.Concat(req.GetServices()...))); err != nil && !rollback {
+	size := len(slices.Concat(req.GetServices()...))
+	if err := deployments.CheckSize(req.GetStack(), len(req.GetServices()), size); err != nil && !rollback {
 		return nil, wire.ToStatus(err)
 	}
 	state, err := p.ops.State().Read(ctx)
@@ -477,7 +478,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	if canary, ok := workload.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
 		step.Canaries = uint32(canary.Of(int(want)))
-		if most := limits.MaxTasks(t.before, updated); most != nil && *most < uint64(want+step.GetCanaries()) {
+		if most := quotas.MaxTasks(t.before, updated); most != nil && *most < uint64(want+step.GetCanaries()) {
 			warn(step, warning.Rollout, "service "+model.NameOf(updated)+
 				": the stack's limit has no room for its canaries, so the update will wait: see `skep limit ls`")
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/placement"
-	"github.com/skep-dev/skep/internal/core/sched"
+	"github.com/skep-dev/skep/internal/core/task/orch"
+	"github.com/skep-dev/skep/internal/core/task/placement"
+	"github.com/skep-dev/skep/internal/core/task/sched"
 )
 
 // place records the scheduler's reasons if no node would accept a task of the service.

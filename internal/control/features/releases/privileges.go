@@ -9,11 +9,11 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -41,7 +41,7 @@ func privileges(ctx context.Context, s *store.Snapshot, req *skepv1.PlanStackReq
 	return plan, errors.Join(
 		each(req.GetNetworks(), func(spec *api.NetworkSpec) {
 			driver := spec.GetDriverConfig()
-			add("network", spec.GetAnnotations(), policy.NetworkNeedsAdmin(driver.GetName(), driver.GetOptions(), spec.GetNetwork() != ""))
+			add("network", spec.GetAnnotations(), admissionrules.NetworkNeedsAdmin(driver.GetName(), driver.GetOptions(), spec.GetNetwork() != ""))
 		}),
 		each(req.GetSecrets(), func(spec *api.SecretSpec) {
 			add("secret", spec.GetAnnotations(), admission.InputPrivilege(s, &api.Secret{Spec: spec}))
@@ -53,7 +53,7 @@ func privileges(ctx context.Context, s *store.Snapshot, req *skepv1.PlanStackReq
 			a := spec.GetAnnotations()
 			old := s.Service(s.IDByName(model.Services, a.GetName()))
 			add("service", a, cmp.Or(admission.Privilege(s, spec), admission.Privilege(s, old.GetSpec())))
-			if settings := policy.AddedAdminOnly(old.GetSpec(), spec); len(settings) > 0 {
+			if settings := admissionrules.AddedAdminOnly(old.GetSpec(), spec); len(settings) > 0 {
 				setting, _, _ := strings.Cut(settings[0], "=") // a log option can hold a password
 				add("service", a, setting, "logging", "ulimits", "oom_score_adj", "security_opt")
 			}

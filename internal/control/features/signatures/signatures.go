@@ -15,11 +15,11 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -55,7 +55,7 @@ func (o *Server) ListTrust(ctx context.Context, _ *skepv1.ListTrustRequest) (*sk
 
 // ChangeTrust changes the rule for one pattern.
 func (o *Server) ChangeTrust(ctx context.Context, req *skepv1.ChangeTrustRequest) (*skepv1.ListTrustResponse, error) {
-	pattern, err := trust.Pattern(req.GetImages())
+	pattern, err := signatures.Pattern(req.GetImages())
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -68,7 +68,7 @@ func (o *Server) ChangeTrust(ctx context.Context, req *skepv1.ChangeTrustRequest
 			p.Trust, err = changedRules(p.GetTrust(), pattern, req)
 			return err
 		},
-		Then: func(tx *store.Tx) error { return trust.KeepAll(tx, o.editor.Random, req.GetFound()) },
+		Then: func(tx *store.Tx) error { return signatures.KeepAll(tx, o.editor.Random, req.GetFound()) },
 	})
 	if err != nil {
 		return nil, err
@@ -127,14 +127,15 @@ func sameKey(has, meant *skepv1.TrustedKey) bool {
 		return slices.Equal(has.GetDer(), meant.GetDer())
 	}
 	const enough = 6
-	return has.GetName() == meant.GetName() || len(meant.GetName()) >= enough && strings.HasPrefix(trust.Fingerprint(has), meant.GetName())
+	isFingerprint := len(meant.GetName()) >= enough && strings.HasPrefix(signatures.Fingerprint(has), meant.GetName())
+	return has.GetName() == meant.GetName() || isFingerprint
 }
 
 // KeepSignatures stores signatures of an image. A manager fetched them on behalf of a user who may not write
 // such records, so the write bypasses the user's scope.
 func (o *Server) KeepSignatures(ctx context.Context, req *skepv1.KeepSignaturesRequest) (*skepv1.KeepSignaturesResponse, error) {
 	_, err := o.editor.State.Unscoped().Update(ctx, func(tx *store.Tx) error {
-		return trust.Keep(tx, o.editor.Random, req.GetFound())
+		return signatures.Keep(tx, o.editor.Random, req.GetFound())
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -145,31 +146,31 @@ func (o *Server) KeepSignatures(ctx context.Context, req *skepv1.KeepSignaturesR
 // AskTrust returns to a node the rules and the known signatures of one image.
 func (o *Server) AskTrust(_ context.Context, req *skepv1.AskTrustRequest) (*skepv1.AskTrustResponse, error) {
 	s := o.editor.State.Unscoped().View()
-	resp := &skepv1.AskTrustResponse{Rules: trust.Rules(s), Known: trust.Known(s, req.GetDigest()), Admission: s.Admission()}
+	resp := &skepv1.AskTrustResponse{Rules: signatures.Rules(s), Known: signatures.Known(s, req.GetDigest()), Admission: s.Admission()}
 	if req.GetService() != "" {
-		resp.Required = trust.Required(s, req.GetService(), req.GetImage())
+		resp.Required = signatures.Required(s, req.GetService(), req.GetImage())
 	}
 	return resp, nil
 }
 
 func trustList(s *store.Snapshot, services iter.Seq[*api.Service]) *skepv1.ListTrustResponse {
 	resp := new(skepv1.ListTrustResponse)
-	for _, r := range trust.All(s) {
-		resp.Rules = append(resp.Rules, trust.Info(r))
+	for _, r := range signatures.All(s) {
+		resp.Rules = append(resp.Rules, signatures.Info(r))
 	}
 	for service := range services {
 		name, image := service.GetSpec().GetAnnotations().GetName(), service.GetSpec().GetTask().GetContainer().GetImage()
 		if image == "" {
 			continue
 		}
-		for _, rule := range trust.Required(s, name, image) {
+		for _, rule := range signatures.Required(s, name, image) {
 			for _, info := range resp.GetRules() {
 				if info.GetImages() == rule.GetImages() && policyedit.SameScope(info, rule) {
 					info.Services = append(info.Services, name)
 				}
 			}
 		}
-		if why := trust.Refuses(s, name, image); why != "" {
+		if why := signatures.Refuses(s, name, image); why != "" {
 			resp.Refused = append(resp.Refused, &skepv1.DistrustedService{Name: name, Reason: why})
 		}
 	}
@@ -182,7 +183,7 @@ func trustList(s *store.Snapshot, services iter.Seq[*api.Service]) *skepv1.ListT
 
 // Problems reports those of some services that get no new tasks because of their images' signatures.
 func Problems(s *store.Snapshot, services iter.Seq[*api.Service]) []*skepv1.Problem {
-	if len(trust.All(s)) == 0 {
+	if len(signatures.All(s)) == 0 {
 		return nil
 	}
 	var refused health.Groups

@@ -17,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/feature"
+	core "github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -41,7 +41,7 @@ func aKey(t *testing.T, name string) (*skepv1.TrustedKey, func(digest string) *s
 			t.Fatal(err)
 		}
 		return &skepv1.ImageSignatures{
-			Digest: digest, Signatures: []*skepv1.ImageSignature{{Type: trust.SimpleSigning, Payload: payload, Signature: signature}},
+			Digest: digest, Signatures: []*skepv1.ImageSignature{{Type: core.SimpleSigning, Payload: payload, Signature: signature}},
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestTrust(t *testing.T) {
 	if err != nil || len(list.GetRefused()) != 1 || list.GetRefused()[0].GetName() != "old" || len(list.GetRules()) != 1 {
 		t.Fatalf("%v, %v", list, err)
 	}
-	if len(trust.Rules(state.View())) != 0 {
+	if len(core.Rules(state.View())) != 0 {
 		t.Fatal("the trial made a rule")
 	}
 	list, err = change(&skepv1.ChangeTrustRequest{Keys: []*skepv1.TrustedKey{ours}, Found: []*skepv1.ImageSignatures{sign(digest)}})

@@ -10,13 +10,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -105,9 +105,10 @@ func (o *Server) put(tx *store.Tx, v *skepv1.StackVariables, mayGrow bool) error
 	if err := variables.Records().Put(tx, o.random, v.GetStack(), v); err != nil || !mayGrow {
 		return err
 	}
-	err := limits.CheckRecords(tx.Snapshot(), model.VariablesKind, v.GetStack(), "stored variables")
+	err := quotas.CheckRecords(tx.Snapshot(), model.VariablesKind, v.GetStack(), "stored variables")
 	if err != nil && len(v.GetPrevious()) > 0 {
-		return o.put(tx, &skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues(), Authors: v.GetAuthors(), Changes: v.GetChanges()}, true)
+		current := &skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues(), Authors: v.GetAuthors(), Changes: v.GetChanges()}
+		return o.put(tx, current, true)
 	}
 	return err
 }

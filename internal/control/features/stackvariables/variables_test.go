@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
-	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 

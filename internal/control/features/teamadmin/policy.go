@@ -17,15 +17,15 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/signin"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/trust"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -69,7 +69,7 @@ func (o *Server) ApplyPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest
 			if err := netpolicy.CheckEnforced(tx); err != nil {
 				return err
 			}
-			return trust.KeepAll(tx, o.editor.Random, req.GetFound())
+			return signatures.KeepAll(tx, o.editor.Random, req.GetFound())
 		},
 	})
 	if err != nil {
@@ -121,7 +121,7 @@ func checkAdmins(ctx context.Context, s *store.Snapshot, former []string) error 
 // planOf describes a change of the policy and its consequences.
 func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	before, after := r.Before, r.After
-	all := func(limits.Quota) bool { return true }
+	all := func(quotas.Quota) bool { return true }
 	plan := &skepv1.PolicyPlan{Changes: r.Changes, Policy: swarmpolicy.Export(after), Violations: swarmpolicy.Violations(after, all)}
 	had := map[[2]string]bool{}
 	for _, v := range swarmpolicy.Violations(before, all) {

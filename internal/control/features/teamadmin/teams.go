@@ -8,17 +8,17 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -92,7 +92,7 @@ func setFields(team, from *skepv1.Team, fields []string) error {
 		case "task-pids":
 			team.TaskLimits.Pids = from.GetTaskLimits().GetPids()
 		default:
-			a, err := limits.AmountNamed(field)
+			a, err := quotas.AmountNamed(field)
 			if err != nil {
 				return model.Invalidf("a team has no field %q", field)
 			}
@@ -133,7 +133,7 @@ func (o *Server) ListTeams(ctx context.Context, req *skepv1.ListTeamsRequest) (*
 func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.TeamInfo {
 	owners := teams.Of(s)
 	info := &skepv1.TeamInfo{Team: t, Nodes: nodesOf(s, t)}
-	info.Used, _ = limits.Used(s, limits.Budget(owners, t))
+	info.Used, _ = quotas.Used(s, quotas.Budget(owners, t))
 	ours := func(stack string) bool { return owners.TenantOfStack(stack) == teams.Prefix+t.GetName() }
 	for _, u := range p.GetUsers() {
 		member := &skepv1.PolicyUser{Name: u.GetName(), Role: u.GetRole()}
@@ -155,7 +155,7 @@ func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.
 		}
 	}
 	view := s.For(&scope.Visibility{Scope: users.NewScope(t.GetStacks(), owners.Stacks())})
-	info.Violations = swarmpolicy.Violations(view, func(q limits.Quota) bool {
+	info.Violations = swarmpolicy.Violations(view, func(q quotas.Quota) bool {
 		return q.Team == t.GetName() || q.Stack != "" && ours(q.Stack)
 	})
 	return info
@@ -178,9 +178,9 @@ func nodesOf(s *store.Snapshot, t *skepv1.Team) []string {
 // rules that are in effect by default.
 func rulesFor(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team, ours, reaches func(stack string) bool) *skepv1.SwarmPolicy {
 	p = model.Clone(p)
-	rules := policy.FromPolicy(p)
+	rules := admissionrules.FromPolicy(p)
 	var admission []*skepv1.RuleSetting
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		for _, set := range rules.Settings(r) {
 			limited := len(set.GetStacks()) > 0
 			set.Stacks = slices.DeleteFunc(set.GetStacks(), func(stack string) bool { return !reaches(stack) })

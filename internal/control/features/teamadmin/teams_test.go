@@ -22,17 +22,17 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/users"
-	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -199,7 +199,7 @@ closed-networks: [{team: shop}]
 		made, err := s.ops.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: fixture.Overlay("", name).GetSpec()})
 		view, spec := s.state.View(), fixture.Spec(name)
 		readOnly := teams.Of(view).Defaults(view.Defaults(), name).For(spec.GetAnnotations(), spec.GetTask()).ReadOnly
-		if limited := reach.RulesIn(view).Of(name).Limited; err != nil || netspec.Closed(made.GetNetwork()) != ours || readOnly != ours || limited != ours {
+		if limited := netpolicy.RulesIn(view).Of(name).Limited; err != nil || netspec.Closed(made.GetNetwork()) != ours || readOnly != ours || limited != ours {
 			t.Errorf("%s: closed %t, read-only %t, egress limited %t, %v", name, netspec.Closed(made.GetNetwork()), readOnly, limited, err)
 		}
 	}
@@ -230,7 +230,7 @@ trust: [{images: "*", team: shop, warn: true, keys: [{name: ci.pub, pem: "`+stri
 			t.Errorf("no warning has %q:\n%s", text, got)
 		}
 	}
-	if reach.RulesIn(view).Of("pay_a").Limited || netspec.Closed(view.Network("w1")) || len(teams.Of(view).Defaults(view.Defaults(), "pay_a")) > 0 {
+	if netpolicy.RulesIn(view).Of("pay_a").Limited || netspec.Closed(view.Network("w1")) || len(teams.Of(view).Defaults(view.Defaults(), "pay_a")) > 0 {
 		t.Error("a rule that warns is enforced")
 	}
 	if other := admission.Warnings(view, nil, fixture.Spec("blog_a", replicas(2))); len(other) > 0 {

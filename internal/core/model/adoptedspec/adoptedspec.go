@@ -1,5 +1,5 @@
 // Package adoptedspec reads and edits the constraint that keeps an imported service on its node: node.id==ID, where ID is
-// the value of Label. It has no state, and leaves decisions to package adopted.
+// the value of Label. It has no state, and leaves decisions to package importpin.
 package adoptedspec
 
 import (

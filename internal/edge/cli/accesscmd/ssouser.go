@@ -12,8 +12,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/access/signin"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/edge/cli/loginfile"

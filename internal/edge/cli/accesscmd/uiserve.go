@@ -11,8 +11,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/access/signin"
+	"github.com/skep-dev/skep/internal/core/https/certs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
 // acceptCopies lets the services that have run on Skep before start on the volumes that were copied again. The swarm would

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/rescue"
+	"github.com/skep-dev/skep/internal/core/backup/diagnosis"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 )
 
@@ -35,7 +35,7 @@ type Env struct {
 	WireGuard func(ctx context.Context, args []string) error
 	// Examine looks at a data root without changing it. unlockKey opens a locked one and
 	// may be empty.
-	Examine func(dir, unlockKey string) (rescue.Facts, error)
+	Examine func(dir, unlockKey string) (diagnosis.Facts, error)
 	// Lock locks a daemon's directories as the daemon does, so that none can run there until release. It fails while
 	// one is running.
 	Lock func(dataRoot, execRoot string) (release func(), err error)

@@ -8,7 +8,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 )
 
 // NoteUncovered prints a line for each place that backups leave out, in whole or in part, although no user has excluded

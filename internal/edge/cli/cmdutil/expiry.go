@@ -8,9 +8,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/printable"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // expiryTimeout bounds the request that the warning needs.

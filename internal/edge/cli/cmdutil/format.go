@@ -8,7 +8,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/status/health"
 )
 
 // Truncate shortens s to at most n characters.

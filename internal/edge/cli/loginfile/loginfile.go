@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/access/pki"
+	"github.com/skep-dev/skep/internal/core/access/signin"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/backup/diagnosis"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 )
@@ -49,12 +49,12 @@ input with --unlock-key -.`,
 			if err != nil {
 				return err
 			}
-			advice := rescue.Advise(e, time.Now())
+			advice := diagnosis.Advise(e, time.Now())
 			if a.JSON {
 				return a.PrintJSON(struct {
-					rescue.Facts
+					diagnosis.Facts
 
-					Advice []rescue.Advice `json:"advice"`
+					Advice []diagnosis.Advice `json:"advice"`
 				}{e, advice})
 			}
 			return printRescue(a, &e, advice)
@@ -64,7 +64,7 @@ input with --unlock-key -.`,
 	return c
 }
 
-func printRescue(a *cmdutil.App, f *rescue.Facts, advice []rescue.Advice) error {
+func printRescue(a *cmdutil.App, f *diagnosis.Facts, advice []diagnosis.Advice) error {
 	rows := [][]string{{"Directory", f.Dir}, {"Daemon", map[bool]string{true: "running", false: "not running"}[f.Running]}}
 	if f.InSwarm {
 		rows = append(rows, nodeRows(f)...)
@@ -90,7 +90,7 @@ func printRescue(a *cmdutil.App, f *rescue.Facts, advice []rescue.Advice) error 
 	return nil
 }
 
-func nodeRows(f *rescue.Facts) [][]string {
+func nodeRows(f *diagnosis.Facts) [][]string {
 	role, expiry, lock := "worker", "valid until ", "not locked: the key on disk is not encrypted"
 	if f.Manager {
 		role = "manager"
@@ -112,7 +112,7 @@ func nodeRows(f *rescue.Facts) [][]string {
 	}
 }
 
-func logRows(l *rescue.Log) [][]string {
+func logRows(l *diagnosis.Log) [][]string {
 	log := fmt.Sprintf("raft member %s, term %d, committed up to %d, last entry %d", l.RaftID, l.Term, l.Commit, l.Last)
 	if l.Rotating {
 		log += ", being encrypted with a new key"

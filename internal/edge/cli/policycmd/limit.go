@@ -11,8 +11,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/limits"
-	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -97,19 +97,19 @@ func stacksOrScope(most int) cobra.PositionalArgs {
 
 // amountFlags adds a flag for each amount of a quota.
 func amountFlags(c *cobra.Command) {
-	help := map[limits.Amount]string{
-		limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
-		limits.Tasks: "number of tasks", limits.Ports: "number of published ports", limits.Volumes: "number of volumes that services mount",
-		limits.Networks: "number of networks", limits.Secrets: "number of secrets",
-		limits.Services: "number of services, with or without tasks", limits.Configs: "number of configs",
+	help := map[quotas.Amount]string{
+		quotas.CPUs: "total CPUs of all tasks, such as 1.5", quotas.Memory: "total memory of all tasks, such as 512m or 8g",
+		quotas.Tasks: "number of tasks", quotas.Ports: "number of published ports", quotas.Volumes: "number of volumes that services mount",
+		quotas.Networks: "number of networks", quotas.Secrets: "number of secrets",
+		quotas.Services: "number of services, with or without tasks", quotas.Configs: "number of configs",
 	}
-	for _, amount := range limits.Amounts() {
+	for _, amount := range quotas.Amounts() {
 		c.Flags().String(amount.String(), "", help[amount]+"; none removes the limit")
 	}
 }
 
 // amountFlag reads a flag with a quantity. n is nil for "none", and if the flag is not given.
-func amountFlag(c *cobra.Command, name string, amount limits.Amount) (n *int64, given bool, err error) {
+func amountFlag(c *cobra.Command, name string, amount quotas.Amount) (n *int64, given bool, err error) {
 	text := strings.TrimSpace(c.Flags().Lookup(name).Value.String())
 	if text == "" || text == "none" {
 		return nil, text != "", nil
@@ -124,7 +124,7 @@ func amountFlag(c *cobra.Command, name string, amount limits.Amount) (n *int64, 
 // addLimits adds the limits from the flags to a request.
 func addLimits(c *cobra.Command, req *skepv1.SetLimitRequest) error {
 	changed := c.Flags().Changed("warn")
-	for _, amount := range limits.Amounts() {
+	for _, amount := range quotas.Amounts() {
 		n, given, err := amountFlag(c, amount.String(), amount)
 		if err != nil {
 			return err
@@ -162,8 +162,8 @@ marks stacks running something that the limits would reject; --json has the deta
 
 func printLimits(a *cmdutil.App, list ...*skepv1.LimitInfo) error {
 	// The other amounts get a column only where they are limited.
-	columns := slices.DeleteFunc(limits.Amounts(), func(amount limits.Amount) bool {
-		return amount > limits.Ports && !slices.ContainsFunc(list, func(l *skepv1.LimitInfo) bool { _, ok := amount.Of(l.GetMost()); return ok })
+	columns := slices.DeleteFunc(quotas.Amounts(), func(amount quotas.Amount) bool {
+		return amount > quotas.Ports && !slices.ContainsFunc(list, func(l *skepv1.LimitInfo) bool { _, ok := amount.Of(l.GetMost()); return ok })
 	})
 	header := []string{"STACK"}
 	for _, amount := range columns {
@@ -185,7 +185,7 @@ func printLimits(a *cmdutil.App, list ...*skepv1.LimitInfo) error {
 }
 
 // usage formats an amount as USED/LIMIT, or as USED if it is unlimited.
-func usage(amount limits.Amount, used, most *skepv1.Amounts) string {
+func usage(amount quotas.Amount, used, most *skepv1.Amounts) string {
 	n, _ := amount.Of(used)
 	if limit, ok := amount.Of(most); ok {
 		return amount.Text(n) + "/" + amount.Text(limit)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -48,7 +48,7 @@ and network rules too.`,
 // ruleTexts lists all rules for help texts.
 func ruleTexts() string {
 	var b strings.Builder
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		fmt.Fprintf(&b, "  %-22s refuses %s\n", r.Name, r.Meaning)
 	}
 	return b.String()
@@ -57,7 +57,7 @@ func ruleTexts() string {
 // valueTexts lists the values that rules take, for help texts.
 func valueTexts() string {
 	var b strings.Builder
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		if r.Values == "" {
 			continue
 		}
@@ -72,7 +72,7 @@ func valueTexts() string {
 
 func completeRules(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	var names []string
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		names = append(names, cobra.CompletionWithDesc(r.Name, "refuses "+r.Meaning))
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp
@@ -89,7 +89,7 @@ them. Given rule names, the command shows each service's violation and how to fi
 		ValidArgsFunction: completeRules,
 		RunE: func(c *cobra.Command, names []string) error {
 			for _, name := range names {
-				if _, err := policy.ByName(name); err != nil {
+				if _, err := admissionrules.ByName(name); err != nil {
 					return err
 				}
 			}
@@ -122,14 +122,14 @@ func policyTable(a *cmdutil.App, list []*skepv1.PolicyInfo) error {
 	var rows [][]string
 	set := false
 	for _, p := range list {
-		r, err := policy.ByName(p.GetRule())
-		set = set || p.GetMode() != string(policy.Off) && (err != nil || r.Consent == "")
+		r, err := admissionrules.ByName(p.GetRule())
+		set = set || p.GetMode() != string(admissionrules.Off) && (err != nil || r.Consent == "")
 		var breakers []string
 		for _, f := range p.GetFindings() {
 			breakers = append(breakers, f.GetService())
 		}
 		values := strings.Join(p.GetValues(), " ")
-		if p.GetMode() == string(policy.Off) {
+		if p.GetMode() == string(admissionrules.Off) {
 			values = ""
 		}
 		rows = append(rows, []string{
@@ -148,7 +148,7 @@ func policyTable(a *cmdutil.App, list []*skepv1.PolicyInfo) error {
 
 // appliesTo describes which stacks a rule applies to.
 func appliesTo(p *skepv1.PolicyInfo) string {
-	if p.GetMode() == string(policy.Off) {
+	if p.GetMode() == string(admissionrules.Off) {
 		return ""
 	}
 	text := "all"
@@ -167,12 +167,12 @@ func appliesTo(p *skepv1.PolicyInfo) string {
 // describeRule describes in one line how a rule applies.
 func describeRule(p *skepv1.PolicyInfo) string {
 	text := "rule " + p.GetRule() + " "
-	switch policy.Mode(p.GetMode()) {
-	case policy.Off:
+	switch admissionrules.Mode(p.GetMode()) {
+	case admissionrules.Off:
 		return text + "is off"
-	case policy.Warn:
+	case admissionrules.Warn:
 		text += "warns of "
-	case policy.Enforce:
+	case admissionrules.Enforce:
 		text += "refuses "
 	}
 	text += p.GetMeaning()
@@ -188,7 +188,7 @@ func describeRule(p *skepv1.PolicyInfo) string {
 // printFindings prints the violations of a rule by existing services.
 func printFindings(a *cmdutil.App, p *skepv1.PolicyInfo) {
 	if len(p.GetFindings()) == 0 {
-		if p.GetMode() != string(policy.Off) {
+		if p.GetMode() != string(admissionrules.Off) {
 			a.Infof("  no service violates it")
 		}
 		return

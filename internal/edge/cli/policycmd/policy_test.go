@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
 
@@ -51,7 +51,7 @@ func TestRuleTable(t *testing.T) {
 		t.Fatalf("%s has no place for the table", file)
 	}
 	want := "\n| rule | refuses | takes |\n|---|---|---|\n"
-	for _, r := range policy.Rules() {
+	for _, r := range admissionrules.Rules() {
 		takes := ""
 		if r.Values != "" {
 			takes = "`" + r.Values + "`: " + r.ValuesMean

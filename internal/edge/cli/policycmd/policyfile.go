@@ -13,8 +13,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/platform/textfile"
@@ -44,7 +44,7 @@ applies it to a swarm.`,
 				for _, p := range list {
 					if p.GetTeam() != "" {
 						a.Infof("# team %s has its own setting of %s: see skep policy export --all", p.GetTeam(), p.GetRule())
-					} else if p.GetMode() != string(policy.Off) {
+					} else if p.GetMode() != string(admissionrules.Off) {
 						a.Infof("%s", ruleLine(p))
 					}
 				}

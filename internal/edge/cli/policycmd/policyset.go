@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -46,7 +46,7 @@ scaled and updated, unless the update itself violates the rule.`,
 		ValidArgsFunction: completeRules,
 		RunE: func(c *cobra.Command, given []string) error {
 			set.Rule, set.Values = given[0], given[1:]
-			read, err := policy.Read(set)
+			read, err := admissionrules.Read(set)
 			if err != nil {
 				return err
 			}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -106,7 +106,7 @@ func testPolicies(ctx context.Context, a *cmdutil.App, t policyTest) error {
 		for _, f := range findings {
 			found = append(found, testFinding{s.Spec.Name, f.Rule, f.What, f.Instead, f.Refused && !report})
 		}
-		refused = append(refused, policy.Refusal(s.Spec.Name, findings))
+		refused = append(refused, admissionrules.Refusal(s.Spec.Name, findings))
 	}
 	if a.JSON {
 		err = a.PrintJSON(map[string]any{"stack": stack.Name, "findings": found})
@@ -135,7 +135,7 @@ func printTestResults(a *cmdutil.App, services int, found []testFinding, report 
 }
 
 // rulesToTest returns the rules that the flags name, or all that need no values.
-func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (policy.Set, error) {
+func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (admissionrules.Set, error) {
 	if t.swarm {
 		return rulesOfSwarm(ctx, a)
 	}
@@ -143,23 +143,23 @@ func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (policy.Set,
 	if t.file != "" {
 		var err error
 		if p, err = rulesOfFile(a, t.file); err != nil {
-			return policy.Set{}, err
+			return admissionrules.Set{}, err
 		}
 	}
 	for _, text := range t.rules {
 		r, err := parseRule(text)
 		if err != nil {
-			return policy.Set{}, fmt.Errorf("--rule %q: %w", text, err)
+			return admissionrules.Set{}, fmt.Errorf("--rule %q: %w", text, err)
 		}
 		p.Admission = append(p.Admission, r)
 	}
-	for _, r := range policy.Rules() {
-		if s, err := policy.Read(&skepv1.RuleSetting{Rule: r.Name}); err == nil && t.file == "" && len(t.rules) == 0 {
+	for _, r := range admissionrules.Rules() {
+		if s, err := admissionrules.Read(&skepv1.RuleSetting{Rule: r.Name}); err == nil && t.file == "" && len(t.rules) == 0 {
 			p.Admission = append(p.Admission, s)
 		}
 	}
-	set := policy.FromPolicy(p)
-	for _, r := range policy.Rules() { // rules that are not named are not tested
+	set := admissionrules.FromPolicy(p)
+	for _, r := range admissionrules.Rules() { // rules that are not named are not tested
 		if r.Consent != "" && set.Setting(r.Name) == nil {
 			set.Allowed = append(set.Allowed, r.Consent)
 		}
@@ -182,7 +182,7 @@ func rulesOfFile(a *cmdutil.App, name string) (*skepv1.SwarmPolicy, error) {
 		return nil, err
 	}
 	p := req.GetPolicy()
-	for _, r := range policy.Rules() { // a file with the section allow says that the other consents are missing
+	for _, r := range admissionrules.Rules() { // a file with the section allow says that the other consents are missing
 		if r.Consent != "" && slices.Contains(req.GetSections(), swarmpolicy.Allow) && !slices.Contains(p.GetAllow(), string(r.Consent)) {
 			p.Admission = append(p.Admission, &skepv1.RuleSetting{Rule: r.Name}) // an earlier setting takes precedence
 		}
@@ -190,11 +190,11 @@ func rulesOfFile(a *cmdutil.App, name string) (*skepv1.SwarmPolicy, error) {
 	return p, nil
 }
 
-func rulesOfSwarm(ctx context.Context, a *cmdutil.App) (policy.Set, error) {
+func rulesOfSwarm(ctx context.Context, a *cmdutil.App) (admissionrules.Set, error) {
 	answer, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListPolicies)
 	if err != nil {
-		return policy.Set{}, err
+		return admissionrules.Set{}, err
 	}
 	known, err := a.Teams(ctx)
-	return policy.FromInfo(answer.GetPolicies(), known), err
+	return admissionrules.FromInfo(answer.GetPolicies(), known), err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 )
 
 // ruleLine writes a rule as the arguments of skep policy set.
@@ -22,7 +22,7 @@ func ruleLine(p *skepv1.PolicyInfo) string {
 	for _, s := range p.GetExcept() {
 		words = append(words, "--except", s)
 	}
-	if p.GetMode() == string(policy.Warn) {
+	if p.GetMode() == string(admissionrules.Warn) {
 		words = append(words, "--warn")
 	}
 	return strings.Join(words, " ")
@@ -70,5 +70,5 @@ func parseRule(text string) (*skepv1.RuleSetting, error) {
 		return nil, errors.New("the name of a rule is missing")
 	}
 	s.Rule, s.Values = f.Arg(0), f.Args()[1:]
-	return policy.Read(s)
+	return admissionrules.Read(s)
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -88,7 +88,7 @@ func readTeamFlags(c *cobra.Command, team *skepv1.Team) ([]string, error) {
 			*list = nil
 		}
 	}
-	read := func(flag string, amount limits.Amount, set func(*int64)) error {
+	read := func(flag string, amount quotas.Amount, set func(*int64)) error {
 		n, given, err := amountFlag(c, flag, amount)
 		if given {
 			fields = append(fields, flag)
@@ -98,10 +98,10 @@ func readTeamFlags(c *cobra.Command, team *skepv1.Team) ([]string, error) {
 	}
 	into := func(field *int64) func(*int64) { return func(n *int64) { *field = *cmp.Or(n, new(int64)) } }
 	errs := []error{
-		read("task-cpus", limits.CPUs, into(&team.TaskLimits.NanoCpus)), read("task-memory", limits.Memory, into(&team.TaskLimits.MemoryBytes)),
-		read("task-pids", limits.Tasks, into(&team.TaskLimits.Pids)),
+		read("task-cpus", quotas.CPUs, into(&team.TaskLimits.NanoCpus)), read("task-memory", quotas.Memory, into(&team.TaskLimits.MemoryBytes)),
+		read("task-pids", quotas.Tasks, into(&team.TaskLimits.Pids)),
 	}
-	for _, amount := range limits.Amounts() {
+	for _, amount := range quotas.Amounts() {
 		errs = append(errs, read(amount.String(), amount, func(n *int64) { amount.Set(team.GetBudget(), n) }))
 	}
 	slices.Sort(fields)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/limits"
-	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/access/quotas"
+	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -36,7 +36,7 @@ func teamLsCommand(a *cmdutil.App) *cobra.Command {
 					}
 					t := info.GetTeam()
 					row := []string{t.GetName(), strings.Join(t.GetStacks(), ","), cmdutil.OrDash(strings.Join(members, ","))}
-					for _, amount := range []limits.Amount{limits.CPUs, limits.Memory, limits.Tasks} {
+					for _, amount := range []quotas.Amount{quotas.CPUs, quotas.Memory, quotas.Tasks} {
 						row = append(row, usage(amount, info.GetUsed(), t.GetBudget()))
 					}
 					rows = append(rows, append(row, strconv.Itoa(len(info.GetViolations()))))
@@ -73,7 +73,7 @@ func printTeam(a *cmdutil.App, info *skepv1.TeamInfo) {
 	for _, u := range info.GetMembers() {
 		members = append(members, fmt.Sprintf("%s (%s)", u.GetName(), strings.Join(append([]string{u.GetRole()}, u.GetStacks()...), " of ")))
 	}
-	for _, amount := range limits.Amounts() {
+	for _, amount := range quotas.Amounts() {
 		budget = append(budget, amount.String()+" "+usage(amount, info.GetUsed(), t.GetBudget()))
 	}
 	nodes := "all"

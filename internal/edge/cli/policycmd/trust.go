@@ -13,8 +13,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/teams"
-	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -79,7 +79,7 @@ unsigned images stay pending, and the command lists these services: try --plan f
 				if err != nil {
 					return fmt.Errorf("read key: %w", err)
 				}
-				keys, err := trust.ParseKeys(filepath.Base(file), data)
+				keys, err := signatures.ParseKeys(filepath.Base(file), data)
 				if err != nil {
 					return err
 				}
@@ -120,7 +120,7 @@ with another key, then run skep restart SERVICE for each.`,
 				if err != nil {
 					return fmt.Errorf("read key: %w", err)
 				}
-				found, err := trust.ParseKeys(filepath.Base(key), data)
+				found, err := signatures.ParseKeys(filepath.Base(key), data)
 				if err != nil {
 					return err
 				}

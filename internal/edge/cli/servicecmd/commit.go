@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 const (

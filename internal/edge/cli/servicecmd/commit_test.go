@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
 func TestDescribeCommit(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/logs"
 	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/task/logs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -112,7 +112,7 @@ func cancelRun(ctx context.Context, a *cmdutil.App, service string, detach bool)
 		if err != nil {
 			return cmdutil.Unfinished(err, result)
 		}
-		result = runs.Describe(run)
+		result = jobs.Describe(run)
 	}
 	return a.PrintResponse(canceled, func() error {
 		a.Infof("job %s: %s", name, result)
@@ -164,16 +164,16 @@ func (w *runWatch) wait(ctx context.Context) error {
 		}
 	}
 	switch code := int(run.GetExitCode()); {
-	case run.GetState() == runs.Succeeded:
+	case run.GetState() == jobs.Succeeded:
 		return nil
 	case code > 0 && len(startedTasks(run)) > 0:
-		w.say("job %s: %s", name, runs.Describe(run))
+		w.say("job %s: %s", name, jobs.Describe(run))
 		return cmdutil.ExitError{Code: code}
 	case strings.Contains(run.GetReason(), "executable file not found"):
-		w.say("job %s: %s", name, runs.Describe(run))
+		w.say("job %s: %s", name, jobs.Describe(run))
 		return cmdutil.ExitError{Code: 127} // as docker run and shells
 	default:
-		return fmt.Errorf("job %s: %s", name, runs.Describe(run))
+		return fmt.Errorf("job %s: %s", name, jobs.Describe(run))
 	}
 }
 
@@ -196,7 +196,7 @@ func (w *runWatch) poll(ctx context.Context, found func(taskID string)) (*skepv1
 				if t.GetStarted() && w.tasks[t.GetId()] == nil {
 					found(t.GetId())
 				}
-				if why := t.GetWaiting(); why != "" && why != w.waiting && run.GetState() == runs.Running {
+				if why := t.GetWaiting(); why != "" && why != w.waiting && run.GetState() == jobs.Running {
 					w.waiting = why
 					w.say("job %s waits: %s", name, why)
 				}

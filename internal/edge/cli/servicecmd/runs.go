@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -57,13 +57,13 @@ func printRuns(a *cmdutil.App, resp *skepv1.ListRunsResponse) error {
 			by = "schedule"
 		}
 		if run.GetEnded() != nil {
-			took = runs.Duration(run).String()
+			took = jobs.Duration(run).String()
 		}
 		if len(startedTasks(run)) > 0 {
 			logs = "kept"
 		}
 		rows = append(rows, []string{
-			strconv.FormatUint(run.GetNumber(), 10), cmdutil.Ago(run.GetStarted().AsTime()), by, took, runs.StateName(run), logs,
+			strconv.FormatUint(run.GetNumber(), 10), cmdutil.Ago(run.GetStarted().AsTime()), by, took, jobs.StateName(run), logs,
 			cmdutil.OrDash(run.GetReason()),
 		})
 	}
@@ -75,7 +75,7 @@ func printRuns(a *cmdutil.App, resp *skepv1.ListRunsResponse) error {
 	if resp.GetQueued() {
 		a.Infof("one run waits to start")
 	}
-	if outlook := runs.Outlook(&skepv1.JobRecord{Paused: resp.GetPaused(), Next: resp.GetNext()}); outlook != "" {
+	if outlook := jobs.Outlook(&skepv1.JobRecord{Paused: resp.GetPaused(), Next: resp.GetNext()}); outlook != "" {
 		a.Infof("%s", outlook)
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 

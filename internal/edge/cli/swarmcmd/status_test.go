@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/status/health"
 )
 
 func TestProblemsAreDeduplicated(t *testing.T) {

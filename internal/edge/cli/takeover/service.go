@@ -9,9 +9,9 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/labels"
-	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
+	"github.com/skep-dev/skep/internal/core/task/jobs"
 )
 
 // translate converts a service of the source for the target, with the task count that it has when not suspended.
@@ -42,7 +42,7 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 		t.notes = append(t.notes, fmt.Sprintf("logs go to files of the node, as there is no log driver %s", l.Name))
 		spec.TaskTemplate.LogDriver = nil
 	}
-	if advice := runs.CronjobAdvice(spec.Labels); advice != "" {
+	if advice := jobs.CronjobAdvice(spec.Labels); advice != "" {
 		t.notes = append(t.notes, advice)
 	}
 	c.Image = m.imageHere(c.Image)

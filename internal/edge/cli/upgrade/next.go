@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/status/health"
 )
 
 // SettleTime is how long nothing must be wrong after a node's upgrade, because the managers notice failures with a delay.

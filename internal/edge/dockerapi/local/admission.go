@@ -11,8 +11,8 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
-	"github.com/skep-dev/skep/internal/core/policy"
 )
 
 // unnamed is how a container is called before it has a name.
@@ -35,16 +35,16 @@ func (a *API) admit(ctx context.Context, name string, req *createRequest) ([]str
 	}
 	spec, asRoot := asService(cmp.Or(name, unnamed), req), false
 	if image, err := a.engine.InspectImage(ctx, req.Image); err == nil && image.Config != nil { // else the client pulls it, and asks again
-		root, _ := policy.StartsAs(image.Config.User)
+		root, _ := admissionrules.StartsAs(image.Config.User)
 		asRoot = root || image.Config.User == ""
 		if names := slices.Concat(image.RepoTags, image.RepoDigests); len(names) > 0 &&
 			strings.HasPrefix(strings.TrimPrefix(image.ID, "sha256:"), strings.TrimPrefix(req.Image, "sha256:")) {
 			spec.Task.GetContainer().Image = names[0] // it was named by its id
 		}
 	}
-	found := policy.Set{Admission: rules}.CheckContainer(spec, asRoot)
+	found := admissionrules.Set{Admission: rules}.CheckContainer(spec, asRoot)
 	subject := spec.GetAnnotations().GetName()
-	return policy.Warnings(subject, found), policy.Refusal(subject, found)
+	return admissionrules.Warnings(subject, found), admissionrules.Refusal(subject, found)
 }
 
 // asService describes a container as the service that would make it, as far as rules look at it. One that docker

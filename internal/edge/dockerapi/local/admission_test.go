@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 )
 
 // TestRulesForContainers sends what docker run and docker compose up do through the rules for services.
@@ -55,13 +55,13 @@ func TestRulesForContainers(t *testing.T) {
 		if c.value != "" {
 			rule.Values = []string{c.value}
 		}
-		set, err := policy.Read(rule)
+		set, err := admissionrules.Read(rule)
 		if err != nil {
 			t.Fatal(err)
 		}
 		spec := asService("tool", req)
-		found := policy.Set{Admission: &skepv1.AdmissionRules{Rules: []*skepv1.RuleSetting{set}}}.CheckContainer(spec, false)
-		refusal := policy.Refusal(spec.GetAnnotations().GetName(), found)
+		found := admissionrules.Set{Admission: &skepv1.AdmissionRules{Rules: []*skepv1.RuleSetting{set}}}.CheckContainer(spec, false)
+		refusal := admissionrules.Refusal(spec.GetAnnotations().GetName(), found)
 		if refusal == nil {
 			refusal = errors.New("")
 		}

@@ -3,7 +3,7 @@ package local
 import (
 	"slices"
 
-	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 )
 
 // SyncForwards compares the forwarding entries of networks with the plan, and repairs them if x.Repair is set.

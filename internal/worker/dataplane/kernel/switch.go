@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 )
 
 // BridgeName names the bridge of a segment.

@@ -10,8 +10,8 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/netplan"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
@@ -24,7 +24,7 @@ type EgressLink struct {
 	Addr     netip.Addr
 	// Servers are the DNS servers that the container may query despite Egress.
 	Servers []netip.Addr
-	reach.Egress
+	netpolicy.Egress
 }
 
 // hostTables returns the host's two tables for the local network on bridge: one filters bridged frames, the other
@@ -115,16 +115,16 @@ func egressRules(f family, l EgressLink) []nft.Rule {
 				rule(is(f.destination(nft.Reg0), s.AsSlice()...), nft.Protocol(unix.IPPROTO_TCP), nft.DestinationPort(53), accept()))
 		}
 	}
-	to := func(p reach.Destination) []expr.Any {
+	to := func(p netpolicy.Destination) []expr.Any {
 		match := masked(expr.CmpOpEq, f.destination(nft.Reg0), nft.Mask(p.Prefix), p.Addr().AsSlice())
-		if p.Port == (reach.Port{}) {
+		if p.Port == (netpolicy.Port{}) {
 			return match
 		}
 		return append(match, port(netplan.PortRange{Protocol: uint8(p.Port.Protocol), From: uint16(p.Port.From), To: uint16(p.Port.To)},
 			destinationPort)...)
 	}
-	four := func(list []reach.Destination) []reach.Destination {
-		return slices.DeleteFunc(slices.Clone(list), func(p reach.Destination) bool { return !p.Addr().Is4() })
+	four := func(list []netpolicy.Destination) []netpolicy.Destination {
+		return slices.DeleteFunc(slices.Clone(list), func(p netpolicy.Destination) bool { return !p.Addr().Is4() })
 	}
 	for _, p := range four(l.Denied) {
 		rules = append(rules, rule(to(p), verdict(expr.VerdictGoto, refused)))

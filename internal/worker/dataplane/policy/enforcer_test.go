@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
-	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netpolicy"
 	"github.com/skep-dev/skep/internal/worker/dataplane/fastpath"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel/kerneltest"
@@ -217,17 +217,17 @@ func TestEgress(t *testing.T) {
 	for _, port := range []string{":53", ":80", ":81"} {
 		b.ns.Serve("tcp4", port)
 	}
-	place := func(prefix string, port uint32) []reach.Destination {
-		p := reach.Destination{Prefix: netip.MustParsePrefix(prefix)}
+	place := func(prefix string, port uint32) []netpolicy.Destination {
+		p := netpolicy.Destination{Prefix: netip.MustParsePrefix(prefix)}
 		if port != 0 {
-			p.Port = reach.Port{Protocol: unix.IPPROTO_TCP, From: port, To: port}
+			p.Port = netpolicy.Port{Protocol: unix.IPPROTO_TCP, From: port, To: port}
 		}
-		return []reach.Destination{p}
+		return []netpolicy.Destination{p}
 	}
 	p := b.ports[0]
 	b.plan.Egress = []EgressLink{{
 		Container: p.Container, Link: p.Link, Hardware: p.Hardware, Addr: p.Addr, Servers: []netip.Addr{netip.MustParseAddr("192.0.2.53")},
-		Egress: reach.Egress{Limited: true, Allowed: place("192.0.2.0/24", 80), Denied: place("192.0.2.2/32", 0)},
+		Egress: netpolicy.Egress{Limited: true, Allowed: place("192.0.2.0/24", 80), Denied: place("192.0.2.2/32", 0)},
 	}}
 	kerneltest.Reconcile(t, b.ensure)
 	client.WantReply("tcp", "192.0.2.1:80", "10.0.1.2")

@@ -6,7 +6,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 

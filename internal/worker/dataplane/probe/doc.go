@@ -6,7 +6,7 @@
 //
 // A request is small or has the full MTU; a reply is always small, and goes only to a known peer. Each round probes a
 // bounded number of peers, so the cost for a node does not depend on the size of the swarm. Whether a silent peer
-// should have answered is for the leader to judge (core/health).
+// should have answered is for the leader to judge (core/status/health).
 //
 // prober.go schedules and evaluates, packet.go is the format, and socket.go reaches the kernel.
 package probe

@@ -14,8 +14,8 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 	"github.com/skep-dev/skep/internal/worker/userns"

@@ -19,7 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 

@@ -3,7 +3,7 @@ package docker
 import (
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 )
 
 // BuiltinNetwork reports whether a container's network mode or the name of a network means one

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 )
 
 func TestOptionsAreClassified(t *testing.T) {
@@ -13,7 +13,7 @@ func TestOptionsAreClassified(t *testing.T) {
 		maps.Copy(all, options)
 	}
 	for name := range all {
-		if policy.LogOptionClass(name) == policy.Unclassified {
+		if admissionrules.LogOptionClass(name) == admissionrules.Unclassified {
 			t.Errorf("package policy has no class for the log option %s: decide whether an operator may set it", name)
 		}
 	}

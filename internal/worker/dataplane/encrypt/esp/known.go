@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp/xfrm"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"

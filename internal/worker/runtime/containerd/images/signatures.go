@@ -14,8 +14,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 )
 
@@ -74,7 +74,7 @@ func (s *signatureSearch) note(err error) {
 // get returns a small file of the repository, or nil. Its content counts only with a valid signature, so its digest is
 // not compared.
 func (s *signatureSearch) get(ctx context.Context, path, accept string) []byte {
-	if s.requests++; s.requests > maxSignatureRequests || len(s.found) >= trust.MostSignatures {
+	if s.requests++; s.requests > maxSignatureRequests || len(s.found) >= signatures.MostSignatures {
 		return nil
 	}
 	data, err := s.in.Get(ctx, path, accept, maxSignatureFile)
@@ -97,9 +97,9 @@ func (s *signatureSearch) referrers(ctx context.Context) {
 		for _, d := range list.Manifests {
 			// Some clients leave the type out of the list, so only other known ones are skipped.
 			kind := d.ArtifactType
-			candidate := kind == "" || kind == ocispec.MediaTypeEmptyJSON || kind == trust.SignatureArtifact ||
-				strings.HasPrefix(kind, trust.BundleType)
-			if candidate && !trust.IsAttestation(d.Annotations) && d.Digest.Validate() == nil {
+			candidate := kind == "" || kind == ocispec.MediaTypeEmptyJSON || kind == signatures.SignatureArtifact ||
+				strings.HasPrefix(kind, signatures.BundleType)
+			if candidate && !signatures.IsAttestation(d.Annotations) && d.Digest.Validate() == nil {
 				s.manifest(ctx, d.Digest.String())
 			}
 		}
@@ -109,23 +109,24 @@ func (s *signatureSearch) referrers(ctx context.Context) {
 // manifest reads the signatures that are the layers of a manifest.
 func (s *signatureSearch) manifest(ctx context.Context, name string) {
 	var m ocispec.Manifest
-	if json.Unmarshal(s.get(ctx, "manifests/"+name, manifestTypes), &m) != nil || trust.IsAttestation(m.Annotations) {
+	if json.Unmarshal(s.get(ctx, "manifests/"+name, manifestTypes), &m) != nil || signatures.IsAttestation(m.Annotations) {
 		return
 	}
 	for _, layer := range m.Layers {
-		simple := layer.MediaType == trust.SimpleSigning
-		if !simple && !strings.HasPrefix(layer.MediaType, trust.BundleType) || layer.Size > maxSignatureFile || layer.Digest.Validate() != nil {
+		simple := layer.MediaType == signatures.SimpleSigning
+		isSignature := simple || strings.HasPrefix(layer.MediaType, signatures.BundleType)
+		if !isSignature || layer.Size > maxSignatureFile || layer.Digest.Validate() != nil {
 			continue
 		}
 		data := s.get(ctx, "blobs/"+layer.Digest.String(), "")
-		var signatures []*skepv1.ImageSignature
+		var parsed []*skepv1.ImageSignature
 		if !simple {
-			signatures, _ = trust.ParseBundle(data) // others may be good
-		} else if one, err := trust.ParseSimple(data, layer.Annotations[trust.SignatureAnnotation]); err == nil {
-			signatures = append(signatures, one)
+			parsed, _ = signatures.ParseBundle(data) // others may be good
+		} else if one, err := signatures.ParseSimple(data, layer.Annotations[signatures.SignatureAnnotation]); err == nil {
+			parsed = append(parsed, one)
 		}
-		for _, one := range signatures {
-			if trust.About(one, s.image.String()) {
+		for _, one := range parsed {
+			if signatures.About(one, s.image.String()) {
 				s.found = append(s.found, one)
 			}
 		}

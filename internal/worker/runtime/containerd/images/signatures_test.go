@@ -11,8 +11,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
+	"github.com/skep-dev/skep/internal/core/image/signatures"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
 )
 
@@ -64,11 +64,11 @@ func TestSignatures(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range []string{"two.pub", "three.pub"} {
-			keys, err := trust.ParseKeys(name, []byte(files[name]))
+			keys, err := signatures.ParseKeys(name, []byte(files[name]))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if trust.SignedBy(keys, digest, found) == nil {
+			if signatures.SignedBy(keys, digest, found) == nil {
 				t.Errorf("referrers %v: no signature by %s among %d", referrers, name, len(found))
 			}
 		}

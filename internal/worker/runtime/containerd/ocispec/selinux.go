@@ -3,8 +3,8 @@ package ocispec
 import (
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 )
 
 // LabelOptions returns the values of a container's security options label=…, which change its SELinux labels.

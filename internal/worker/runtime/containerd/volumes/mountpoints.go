@@ -10,7 +10,7 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 )
 
 // CreateMountPoints creates the missing mount points in project volumes, where they remain. runc cannot create them in

@@ -1,0 +1,33 @@
+package backups
+
+import (
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// SwarmTag is the tag of a snapshot that has the ID of the swarm that made it.
+const SwarmTag = "swarm"
+
+// The tags of the snapshot that points from a slot's repository to that of its successor. A new swarm knows nothing of a
+// rename, and cannot list the repositories of a target.
+const (
+	// SuccessorTag has the name of the slot whose backups continue these.
+	SuccessorTag = "successor"
+	// SupersedesTag has the ID of the last backup that they supersede.
+	SupersedesTag = "supersedes"
+)
+
+// Predecessors returns the status of each slot that has backed up a volume of a slot, and whose service was removed or
+// has no schedule any more.
+func Predecessors(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*skepv1.BackupStatus) {
+	for _, other := range sharers(volumes.List(s, ""), record) {
+		retired := !strings.EqualFold(other.GetService(), record.GetService()) && !HasOwn(s, volumes.Service(s, other))
+		if status := Status(s, other); retired && status.GetGood() != nil {
+			list = append(list, status)
+		}
+	}
+	return list
+}

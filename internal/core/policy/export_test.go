@@ -1,4 +1,0 @@
-package policy
-
-// LabelClasses is for the test that imports package labels, which imports this one.
-func LabelClasses() map[string]Class { return labelClasses() }

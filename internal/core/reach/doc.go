@@ -1,7 +1,0 @@
-// Package reach defines the network policy language: which sources may reach a service in closed
-// networks, and which external destinations its tasks may reach (egress).
-//
-// It parses and evaluates the labels skep.reach and skep.outward. It keeps no state, and its values
-// are immutable. Package core/netmap decides which nodes need a policy, control/ops stores policies,
-// and core/netplan turns them into kernel state.
-package reach

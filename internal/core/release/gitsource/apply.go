@@ -1,0 +1,77 @@
+package gitsource
+
+import (
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/release/variables"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// RequestApply asks the job of a record to deploy the commit that runs with the current variables. It fails unless the
+// swarm knows that the job has deployed that commit, because a server also serves the commits of forks.
+func RequestApply(s *store.Snapshot, r *skepv1.GitRecord) error {
+	stack := r.GetSource().GetStack()
+	refuse := func(why, command string) error {
+		return model.Errorf(model.Precondition, "stack %s %s: `%s %[1]s` deploys the newest commit with the variables", stack, why, command)
+	}
+	switch now := runningOf(s, r); {
+	case Requested(r) && r.GetPaused():
+		return refuse("is paused, and has not checked its branch yet", "skep git resume")
+	case Requested(r), ApplyRequested(r), r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING:
+		return model.Errorf(model.Precondition,
+			"stack %s is being checked or deployed: try again once `skep git ls %[1]s` shows the result", stack)
+	case now.text == "":
+		return refuse("runs no commit", "skep git sync --force")
+	case now.isMixed:
+		return refuse("runs parts of several commits", "skep git sync --force")
+	case now.commit == nil:
+		return refuse("runs no recorded commit of its branch", "skep git sync --force")
+	default:
+		r.Sync++
+		r.ApplySync, r.ApplyCommit = r.GetSync(), now.commit
+		return nil
+	}
+}
+
+// ApplyRequested reports whether a user waits for the variables to be applied.
+func ApplyRequested(r *skepv1.GitRecord) bool {
+	a := r.GetStatus().GetApply()
+	return r.GetApplySync() > a.GetRequest() || a != nil && !a.GetEnded()
+}
+
+// AppliesVariables reports whether a user has asked to deploy a commit again, and only the variables are new.
+func AppliesVariables(s *store.Snapshot, r *skepv1.GitRecord, c *skepv1.GitCommit) bool {
+	status := r.GetStatus()
+	hasNewVariables := variables.Version(s, r.GetSource().GetStack()) != status.GetVariables()
+	return ApplyRequested(r) || Requested(r) && c.GetId() == status.GetDeployed().GetId() && hasNewVariables
+}
+
+// ExpireApply withdraws the commit of a request to apply the variables once another deployment has begun, which it
+// would undo.
+func ExpireApply(r *skepv1.GitRecord) {
+	if r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
+		r.ApplyCommit = nil
+	}
+}
+
+// completeApply prepares an order for a request to apply the variables. It withdraws the commit if a user has replaced
+// that before the job has begun.
+func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
+	r := order.GetRecord()
+	if !ApplyRequested(r) {
+		return
+	}
+	hasBegun := r.GetStatus().GetApply().GetRequest() == r.GetApplySync()
+	if !hasBegun && runningOf(s, r).commit.GetId() != r.GetApplyCommit().GetId() {
+		r.ApplyCommit = nil
+	}
+	// The migrations of the running commit may be older than the schema.
+	for service := range s.ServicesOfStack(r.GetSource().GetStack()) {
+		spec := service.GetSpec()
+		isCommand := spec.GetAnnotations().GetLabels()[workload.RunLabel] != "" // of skep run
+		if workload.RunsToCompletion(spec) && !workload.Scheduled(spec) && !isCommand {
+			order.SkippedJobs = append(order.SkippedJobs, model.NameOf(service))
+		}
+	}
+}

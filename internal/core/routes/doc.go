@@ -1,6 +1,0 @@
-// Package routes decides what the HTTPS router serves. It parses the labels skep.https and skep.https.*, decides which
-// stack may use a host name, which nodes route, and at which addresses and ports they reach tasks.
-//
-// The package reads immutable snapshots and keeps no state. Package core/certs decides about certificates,
-// core/routemap builds the routers' configuration, and worker/router serves it.
-package routes

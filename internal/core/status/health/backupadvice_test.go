@@ -1,0 +1,98 @@
+package health_test
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
+)
+
+// TestAdviceOnBackups gives the service web a volume that the removed service old has used before it.
+func TestAdviceOnBackups(t *testing.T) {
+	status := func(service string, dump bool) *skepv1.BackupStatus {
+		return &skepv1.BackupStatus{
+			Slot: &skepv1.Slot{Service: service, Slot: 1}, Target: "nas", Schedule: "@daily",
+			Good: &skepv1.BackupResult{StartedAt: timestamppb.New(at(0)), Dump: dump},
+		}
+	}
+	const ended = "no longer backed up"
+	for name, c := range map[string]struct {
+		node, schedule string
+		status         *skepv1.BackupStatus
+		accepted       bool
+		awaited        *skepv1.RecoveryPlace
+		want, not      string
+	}{
+		"no backup":   {node: "gone", schedule: "@daily", want: "release web.1`. That leaves volume data on node gone unused. No backup of the data is known", not: "skep volume restore"},
+		"own backup":  {node: "gone", schedule: "@daily", status: status("web", false), want: "`skep volume restore web.1`", not: "former"},
+		"former name": {node: "gone", schedule: "@daily", status: status("old", false), want: "`skep volume restore old.1`", not: ended},
+		"former dump": {
+			node: "gone", schedule: "@daily", status: status("old", true),
+			want: "`skep volume dump old.1 -o FILE`, then run `skep volume release web.1`", not: ended,
+		},
+		"pending recovery": {
+			node: "gone", schedule: "@daily", status: status("web", false),
+			awaited: &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}},
+			want:    "`skep backup restore --from`", not: "skep volume re",
+		},
+		"failed recovery": {
+			node: "gone", schedule: "@daily", status: status("web", false),
+			awaited: &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}, Error: "damaged"},
+			want:    "`skep volume restore web.1`", not: "yet to restore",
+		},
+		"label removed":         {node: "n1", status: status("web", false), want: ended, not: "skep volume release"},
+		"renamed without label": {node: "n1", status: status("old", false), want: "`skep volume dismiss web`", not: "skep volume release"},
+		"accepted":              {node: "n1", status: status("old", false), accepted: true, not: ended},
+	} {
+		w := newWorld(t, func(spec *api.ServiceSpec) {
+			spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: c.schedule}
+			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
+		})
+		w.node(0, "n1", func(n *api.Node) { // which can take a restore
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}}
+		})
+		tx := store.Begin(w.state, w.state.Index()+1, at(0))
+		errs := []error{
+			backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
+		}
+		var slots []*skepv1.SlotVolumes
+		for _, service := range []string{"old", "web"} {
+			slots = append(slots, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+				NodeId: c.node, Hostname: c.node, Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
+			}})
+		}
+		errs = append(errs, oldslots.Put(tx, slots...))
+		if c.status != nil {
+			errs = append(errs, backups.Put(tx, rand.Reader, c.status))
+		}
+		if c.awaited != nil {
+			errs = append(errs, recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{c.awaited}}))
+		}
+		if c.accepted {
+			errs = append(errs, backups.AcceptEnd(tx, rand.Reader, &skepv1.Slot{Service: "web", Slot: 1}))
+		}
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+		w.state = tx.Commit(w.state.Index() + 1)
+		overview, text := evaluate(t, w.input(100), at(100)), ""
+		for _, p := range append(overview.GetDetails(), overview.GetNotes()...) {
+			text += fmt.Sprintln(p.GetText())
+		}
+		if !strings.Contains(text, c.want) || strings.Contains(text, c.not) {
+			t.Errorf("%s: want %q and not %q in:\n%s", name, c.want, c.not, text)
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
+)
+
+// migrationProblems reports the migrations whose changes a restore, a revert or a failover has taken from the data.
+func migrationProblems(e *evaluation) (list []*skepv1.Problem) {
+	for _, stack := range e.stacks() {
+		for _, m := range reruns.MissingIn(e.State, stack) {
+			name := model.NameOf(m.Migration)
+			p := &skepv1.Problem{
+				Code: problemcode.MigrationMissing, Severity: Impaired, Kind: OfServices, Names: []string{name}, Since: stamp(m.Since),
+				Command: "skep restart " + name,
+			}
+			step := "run it again with `" + p.GetCommand() + "`, or deploy the stack"
+			if m.IsRolledBack { // the swarm has a later version of the migration
+				step, p.Command = "deploy the files of the release that runs", "skep history "+stack
+			}
+			p.Text = fmt.Sprintf("migration %s: the data of stack %s is from before its last run: %s. "+
+				"If the data has its changes, run `skep volume dismiss %[1]s`", name, stack, step)
+			list = append(list, p)
+		}
+	}
+	return list
+}

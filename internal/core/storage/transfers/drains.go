@@ -1,0 +1,92 @@
+package transfers
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Leaving reports whether a drain moves the data of a slot. The record may be nil.
+func Leaving(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
+	n := s.Node(record.GetCurrent().GetNodeId())
+	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && volumespec.MovesData(volumes.Service(s, record).GetSpec().GetAnnotations())
+}
+
+// Drain is a slot whose data is to leave a drained node.
+type Drain struct {
+	Record *skepv1.SlotVolumes
+	// Last is its transfer in progress, or the failure of its last move for a drain. It may be nil.
+	Last *skepv1.VolumeTransfer
+	// Wait is why no move may begin now; "" if one may.
+	Wait string
+}
+
+// Drains returns the slots whose data is to leave drained nodes. One slot of a service moves at a time, and the next when
+// its task is ready.
+func Drains(s *store.Snapshot) []Drain {
+	drained := false
+	for n := range s.Nodes() {
+		drained = drained || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+	}
+	if !drained {
+		return nil
+	}
+	var names []string
+	for _, service := range s.ServicesWithLabel(volumespec.MoveDataLabel) {
+		names = append(names, model.NameOf(service))
+	}
+	slices.Sort(names)
+	var records []*skepv1.SlotVolumes
+	for _, name := range names {
+		records = append(records, volumes.List(s, name)...)
+	}
+	var list []Drain
+	all := List(s.Whole())
+	for _, record := range records {
+		if !Leaving(s, record) {
+			continue
+		}
+		d := Drain{Record: record}
+		if t := Last(all, record); t != nil && (!Ended(t) || t.GetDrain() && t.GetStep() == skepv1.VolumeTransfer_FAILED && !t.GetCanceled()) {
+			d.Last = t
+		}
+		if i := slices.IndexFunc(all, func(t *skepv1.VolumeTransfer) bool { return occupies(t, record) }); i >= 0 {
+			d.Wait = "it waits for the " + Title(all[i])
+		}
+		switch {
+		case d.Last != nil && !Ended(d.Last):
+			d.Wait = Title(d.Last) + ": " + State(d.Last)
+		case record.GetHeld() != "":
+			d.Wait = record.GetHeld()
+		case !model.NodeReady(s.Node(record.GetCurrent().GetNodeId())):
+			d.Wait = "its data cannot move while node " + record.GetCurrent().GetHostname() + " is down"
+		}
+		list = append(list, d)
+	}
+	return list
+}
+
+// occupies reports whether a transfer keeps another slot of the same service from moving.
+func occupies(t *skepv1.VolumeTransfer, slot volumes.Slot) bool {
+	return (!Ended(t) || Starting(t)) && !Involves(t, slot) &&
+		slices.ContainsFunc(t.GetSlots(), func(o *skepv1.Slot) bool { return strings.EqualFold(o.GetService(), slot.GetService()) })
+}
+
+// Starting reports whether a transfer has switched, and its tasks have not been ready since.
+func Starting(t *skepv1.VolumeTransfer) bool {
+	return t.GetStep() == skepv1.VolumeTransfer_DONE && t.GetRanAt() == nil
+}
+
+// Failure returns why the last move of a slot failed, or "" if it has none or another is in progress.
+func (d Drain) Failure() string {
+	if d.Last.GetStep() != skepv1.VolumeTransfer_FAILED {
+		return ""
+	}
+	return "its data cannot move: " + d.Last.GetError()
+}
