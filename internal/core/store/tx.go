@@ -179,10 +179,20 @@ func (tx *Tx) write(kind model.ChangeKind, table model.Table, old, updated model
 		action = api.StoreActionKind_STORE_ACTION_CREATE
 	case model.Remove:
 		action = api.StoreActionKind_STORE_ACTION_REMOVE
-		target = old
+		target = withoutPayload(old)
 	case model.Update:
 	}
 	tx.actions = append(tx.actions, storeAction(action, target))
+}
+
+// withoutPayload returns what the raft log gets of a removed record. Only its ID is read there, and an entry could not hold
+// the payloads of several large resources.
+func withoutPayload(o model.Object) model.Object {
+	r, ok := o.(*api.Resource)
+	if !ok {
+		return o
+	}
+	return &api.Resource{Id: r.GetId(), Meta: r.GetMeta(), Annotations: r.GetAnnotations(), Kind: r.GetKind()}
 }
 
 // copy returns a writable copy that shares everything with s. It only reads s, so that
