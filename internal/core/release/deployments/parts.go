@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -85,11 +86,13 @@ func expiredParts(s *store.Snapshot, now time.Time, age time.Duration) (ids []st
 	return ids
 }
 
-// SpecDigest identifies the spec of a service for ServiceDefinition.replaces. It is "" for nil.
+// SpecDigest identifies the spec of a service for ServiceDefinition.replaces. It is "" for nil. It omits the defaults,
+// which a deployment refreshes before it skips a service.
 func SpecDigest(service *api.Service) string {
 	if service == nil {
 		return ""
 	}
-	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(history.Bare(service.GetSpec())) // it has been stored
+	spec := releasedefaults.WithLabel(history.Bare(service.GetSpec()), "")
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(spec) // it has been stored
 	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
