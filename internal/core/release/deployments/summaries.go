@@ -80,7 +80,7 @@ func indexOf(list []*skepv1.DeploymentSummary, id string) int {
 func Public(d *skepv1.DeploymentSummary, isOperator bool) *skepv1.DeploymentSummary {
 	d = proto.CloneOf(d)
 	if d.LogKey = nil; !isOperator {
-		d.Error, d.Warnings, d.LogError = "", nil, ""
+		d.Error, d.Warnings, d.LogError, d.Failure = "", nil, "", Summarize(d.GetFailure())
 	}
 	return d
 }
