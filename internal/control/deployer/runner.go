@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/stackrollback"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/deployplan"
@@ -116,8 +118,19 @@ func (r *runner) complete(ctx context.Context) deployplan.View {
 	ctx = wire.WithPrincipal(ctx, run.GetPerson())
 	if v.AccessLost = scope.CheckStack(ctx, s, v.Stack); v.AccessLost == nil {
 		v.Visible, _ = scope.View(ctx, s) // the check has read the same permissions
+		v.AccessLost = checkRole(s, run.GetPerson())
 	}
 	return v
+}
+
+// checkRole fails unless a user still has a role that may deploy.
+func checkRole(s *store.Snapshot, person *skepv1.Person) error {
+	access, err := users.AccessOf(s, person)
+	if err != nil || access.Role.Includes(users.Operator) {
+		return err
+	}
+	return model.Errorf(model.Denied, "permission denied: %s has the role %s, but a deployment needs the role %s: ask an admin",
+		person.GetWho(), access.Role, users.Operator)
 }
 
 // apply takes the step of a plan. After an error, the next decision repeats it.
