@@ -41,10 +41,7 @@ func (p *Deployment) run(ctx context.Context, planID string, awaitsVerdict bool)
 	if err != nil {
 		return err
 	}
-	f := &follower{
-		skep: p.skep, stack: p.stack.Name, summaryID: started.GetSummaryId(), timeout: p.o.Timeout,
-		newProgress: p.newProgress, print: p.print, hasJoined: started.GetJoined(),
-	}
+	f := p.newFollower(started)
 	p.follower = f
 	if p.o.Submitted != nil {
 		p.o.Submitted()
@@ -59,6 +56,13 @@ func (p *Deployment) run(ctx context.Context, planID string, awaitsVerdict bool)
 		_, _ = p.skep.CancelDeploymentByID(ctx, p.stack.Name, started.GetId())
 	}
 	return p.afterNewSecrets(err)
+}
+
+func (p *Deployment) newFollower(started *skepv1.StartDeploymentResponse) *follower {
+	return &follower{
+		skep: p.skep, stack: p.stack.Name, summaryID: started.GetSummaryId(), timeout: p.o.Timeout,
+		newProgress: p.newProgress, print: p.print, hasJoined: started.GetJoined(),
+	}
 }
 
 // print shows a change or a warning of the leader.

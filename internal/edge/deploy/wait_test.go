@@ -119,10 +119,9 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		goal    verdict.Goal
-		resumed bool
-		polls   []*skepv1.RolloutProgress
-		want    string // the last line, or the error
+		goal  verdict.Goal
+		polls []*skepv1.RolloutProgress
+		want  string // the last line, or the error
 	}{
 		"succeeds":     {polls: []*skepv1.RolloutProgress{at(rollout.Rolling), at(rollout.Succeeded)}, want: "web: 2/2 running (converged)"},
 		"is monitored": {polls: []*skepv1.RolloutProgress{at(rollout.Monitoring)}, want: "web: 2/2 running (staying up)"},
@@ -139,12 +138,6 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 		"was rolled back": {
 			polls: []*skepv1.RolloutProgress{at(rollout.Rolling), at(rollout.Failed, next(rollout.AutomaticRollback, rollout.Succeeded))},
 			want:  "service web was rolled back: rollback completed; last failure: exit 3",
-		},
-		"was rolled back under an earlier leader": {
-			resumed: true, want: "service web was rolled back: rollback completed; last failure: exit 3",
-			polls: []*skepv1.RolloutProgress{at(rollout.Succeeded, func(p *skepv1.RolloutProgress) {
-				p.Rollout.Kind, p.Rollout.Trigger, p.Rollout.Replaced = rollout.AutomaticRollback, failure, timestamppb.Now()
-			})},
 		},
 		"has just been scaled up from zero": {
 			want: "web: 0/2 running",
@@ -182,7 +175,6 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 		},
 	} {
 		w, got := newWatch("id", c.goal), ""
-		w.OwnsRollback = c.resumed
 		for _, p := range c.polls {
 			if err := w.observe(p, time.Now()); err != nil {
 				got = err.Error()

@@ -67,8 +67,10 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 			`"started":"2030-01-01T00:00:00Z","ended":"2030-01-01T00:01:30Z"}]}`))
 	case strings.HasSuffix(path, "/rollout"):
 		f.serveRollout(w, strings.Split(path, "/")[4])
-	case strings.HasSuffix(path, "/refresh"):
-		_, _ = w.Write([]byte(`{}`))
+	case r.Method == http.MethodPost && strings.HasSuffix(path, "/deployment"):
+		f.serveSubmission(w, r)
+	case strings.HasSuffix(path, "/summaries/summary/watch"):
+		f.serveVerdict(w)
 	case path == "/skep/v1/services" && f.Summaries != "":
 		_, _ = w.Write([]byte(f.Summaries))
 	case path == "/skep/v1/overview" && f.Overview != "":

@@ -58,11 +58,14 @@ type Swarm struct {
 	Calls []string
 	// Command is the latest request to run a command in a container.
 	Command container.ExecCreateRequest
+	// Submitted is the latest deployment.
+	Submitted skepclient.DeploymentRequest
 	// Logins records the registry logins, and with a leading minus the logouts.
 	Logins []string
 
-	mu    sync.Mutex
-	index uint64
+	mu         sync.Mutex
+	index      uint64
+	deployment *skepv1.Deployment
 }
 
 // New returns the only manager of a swarm without services.
@@ -208,7 +211,10 @@ func (f *Swarm) Find(name string) *swarm.Service {
 	return nil
 }
 
-func (f *Swarm) retask(s *swarm.Service) {
+// store gives a service a spec and new tasks.
+func (f *Swarm) store(s *swarm.Service, spec swarm.ServiceSpec) {
+	f.index++
+	f.Services[s.ID], s.Spec, s.Version.Index = s, spec, f.index
 	f.Tasks = slices.DeleteFunc(f.Tasks, func(t swarm.Task) bool { return t.ServiceID == s.ID })
 	f.Tasks = append(f.Tasks, f.NewTasks(s)...)
 }
@@ -234,10 +240,8 @@ func (f *Swarm) serveServices(w http.ResponseWriter, r *http.Request, rest strin
 	case rest == "create":
 		var spec swarm.ServiceSpec
 		_ = json.NewDecoder(r.Body).Decode(&spec)
-		f.index++
-		s := &swarm.Service{ID: "id-" + spec.Name, Meta: swarm.Meta{Version: swarm.Version{Index: f.index}}, Spec: spec}
-		f.Services[s.ID] = s
-		f.retask(s)
+		s := &swarm.Service{ID: "id-" + spec.Name}
+		f.store(s, spec)
 		respond(w, 201, swarm.ServiceCreateResponse{ID: s.ID})
 	case s == nil:
 		reject(w, 404, "service %s not found", id)
@@ -245,11 +249,9 @@ func (f *Swarm) serveServices(w http.ResponseWriter, r *http.Request, rest strin
 		f.Conflicts--
 		reject(w, 500, "rpc error: code = Unknown desc = update out of sequence")
 	case verb == "update":
-		s.Spec = swarm.ServiceSpec{}
-		_ = json.NewDecoder(r.Body).Decode(&s.Spec)
-		f.index++
-		s.Version.Index = f.index
-		f.retask(s)
+		var spec swarm.ServiceSpec
+		_ = json.NewDecoder(r.Body).Decode(&spec)
+		f.store(s, spec)
 		respond(w, 200, map[string]any{})
 	case r.Method == http.MethodDelete:
 		delete(f.Services, s.ID)

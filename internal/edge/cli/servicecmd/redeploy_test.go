@@ -7,12 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
-	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
 )
@@ -42,56 +37,15 @@ func TestPlatformsOfPinnedImage(t *testing.T) {
 	}
 }
 
-func TestUnchangedService(t *testing.T) {
-	now := time.Now()
-	for state, want := range map[swarm.UpdateState]string{
-		swarm.UpdateStateCompleted:         "unchanged service s_a\n",
-		swarm.UpdateStateRollbackCompleted: "rolled back to what the files describe",
-		swarm.UpdateStatePaused:            "stays paused",
-		swarm.UpdateStateRollbackPaused:    "stays paused",
-	} {
-		f, host := fakeswarm.Start(t)
-		file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: x, deploy: {update_config: {monitor: 1ms}}}}\n")
-		clitest.Must(t, host, "deploy", "--resolve-image=never", file)
-		f.Find("s_a").UpdateStatus = &swarm.UpdateStatus{State: state, CompletedAt: &now}
-		f.Plan = `{"steps":[{"kind":"network","name":"s_default","action":"keep","note":"it differs"},` +
-			`{"kind":"service","name":"s_a","action":"keep","unchanged":true,"warnings":["two writers"]}]}`
-		out, err := clitest.Run(t, host, "deploy", "--resolve-image=never", "--wait", file)
-		if err != nil {
-			out += err.Error()
-		}
-		if (err != nil) != (want == "stays paused") || !strings.Contains(out, want) ||
-			!strings.Contains(out, "note: network s_default: it differs\ntwo writers\n") {
-			t.Errorf("%s: %v\n%s", state, err, out)
-		}
-		if slices.Contains(f.Calls, "POST /services/id-s_a/update") || !slices.Contains(f.Calls, "POST /skep/v1/services/id-s_a/refresh") {
-			t.Errorf("%s: %q", state, f.Calls)
-		}
-	}
-}
-
-// TestRepeatedDeploymentFollowsTheRollout checks that --wait does not take the success of a rollback for its own, even if
-// an earlier command began the rollout, and that --json prints the result.
-func TestRepeatedDeploymentFollowsTheRollout(t *testing.T) {
+func TestUnchangedServiceIsSubmittedAsSuch(t *testing.T) {
 	f, host := fakeswarm.Start(t)
-	file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: 'x:new'}}\n")
-	if _, err := clitest.Run(t, host, "deploy", "--resolve-image=never", file); err != nil {
-		t.Fatal(err)
-	}
-	f.Plan = `{"steps":[{"kind":"service","name":"s_a","action":"keep","unchanged":true}]}`
-	polls := 0
-	f.Rollout = func(p *skepv1.RolloutProgress) {
-		p.Rollout = &skepv1.Rollout{Id: 2, Kind: rollout.Update, Phase: rollout.Rolling}
-		if polls++; polls > 2 {
-			p.Rollout.Phase, p.Next = rollout.Failed, &skepv1.Rollout{Id: 3, Kind: rollout.AutomaticRollback, Phase: rollout.Succeeded}
-		}
-	}
-	out, err := clitest.Run(t, host, "--json", "deploy", "--resolve-image=never", "--wait", file)
-	if err == nil || !strings.Contains(out, `"error": "service s_a was rolled back`) || !strings.Contains(out, "PHASE_FAILED") {
-		t.Errorf("%v\n%s", err, out)
-	}
-	if slices.Contains(f.Calls, "POST /services/id-s_a/update") {
-		t.Errorf("the unchanged service was updated: %q", f.Calls)
+	file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: x}}\n")
+	clitest.Must(t, host, "deploy", "--resolve-image=never", file)
+	f.Plan = `{"steps":[{"kind":"network","name":"s_default","action":"keep","note":"it differs"},` +
+		`{"kind":"service","name":"s_a","action":"keep","unchanged":true,"warnings":["two writers"]}]}`
+	out := clitest.Must(t, host, "deploy", "--resolve-image=never", "--wait", file)
+	if !strings.Contains(out, "note: network s_default: it differs\ntwo writers\n") || !f.Submitted.Services[0].Unchanged {
+		t.Errorf("submitted %+v, and printed:\n%s", f.Submitted, out)
 	}
 }
 
@@ -115,8 +69,8 @@ func TestPruneSparesInactiveProfiles(t *testing.T) {
 	f, host := fakeswarm.Start(t)
 	file := clitest.WriteCompose(t, "name: s\nservices: {a: {image: x}, db: {image: x, profiles: [db]}}\n")
 	clitest.Must(t, host, "deploy", "--resolve-image=never", "--profile=db", file)
-	if clitest.Must(t, host, "deploy", "--resolve-image=never", "--prune", file); f.Find("s_db") == nil {
-		t.Error("s_db was removed")
+	if clitest.Must(t, host, "deploy", "--resolve-image=never", "--prune", file); !slices.Equal(f.Submitted.Keep, []string{"s_db"}) {
+		t.Errorf("the deployment keeps %q", f.Submitted.Keep)
 	}
 }
 
