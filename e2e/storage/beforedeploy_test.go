@@ -3,8 +3,10 @@ package storage
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -124,4 +126,73 @@ volumes: {data: }
 	f.Sh(t, fmt.Sprintf("mv %s.away %[1]s", s.location))
 	push("false")
 	f.WantFailure(t, "skep git sync shop", "made backup", "skep volume restore shop_db --backup ")
+}
+
+// largeStack returns a file of more than 1 MiB. Its migration writes its version to the database's volume.
+func largeStack(node string) string {
+	file := fmt.Sprintf(`
+volumes: {data: }
+services:
+  db:
+    image: IMAGE
+    volumes: ["data:/data"]
+    deploy:
+      placement: {constraints: [node.hostname==%s]}
+      labels: {skep.backup: %q, skep.backup.before-deploy: "true", skep.backup.before: "touch /tmp/began; sleep 5"}
+  migrate:
+    image: IMAGE
+    entrypoint: [sh, -c, 'echo $V >>/data/schema']
+    volumes: ["data:/data"]
+    depends_on: [db]
+    deploy: {mode: replicated-job}
+  web:
+    image: IMAGE
+    environment: {V: $V}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+`, node, yearly)
+	for i := range 20 {
+		file += fmt.Sprintf("  idle%d: {image: IMAGE, environment: {V: $V, TEXT: %s}, deploy: {replicas: 0}}\n", i, strings.Repeat("x", 55<<10))
+	}
+	return file
+}
+
+// TestBackupBeforeLargeStack kills the client and the leader during the backup. Then it restores that backup, after which
+// the same files run their migration again.
+func TestBackupBeforeLargeStack(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	s := newBackupSwarm(t, 3, 0)
+	leader, err := s.Leader(t, "m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := slices.DeleteFunc(s.ByRole("manager"), func(name string) bool { return name == leader })[0]
+	f := harness.NewForge(t, &harness.Example{Swarm: s.Swarm, Dir: t.TempDir()}, s.NewExternalHost(t))
+	f.Write(t, "compose.yaml", largeStack(other))
+	onOther := "export SKEP_HOST=unix://" + s.Node(t, other).Socket + "\n"
+	const deploy, schema = "skep deploy --name shop --wait --resolve-image never", "skep exec shop_db cat /data/schema | xargs"
+	f.Sh(t, onOther+"V=1 "+deploy+"; skep exec shop_db rm -f /tmp/began")
+
+	f.Sh(t, onOther+"V=2 "+deploy+` >output 2>&1 &
+		for _ in $(seq 300); do skep exec shop_db test -e /tmp/began && kill -KILL $! && exit; sleep 0.2; done; cat output; exit 1`)
+	s.Dev(t, "kill", leader)
+	var record string
+	harness.Eventually(t, 3*time.Minute, "the deployment has succeeded", func() (err error) {
+		record, err = s.Skep(t, other, "deployments", "shop", "last")
+		if err != nil || !strings.Contains(record, ": deployed after") {
+			return harness.Unexpected(record, err)
+		}
+		return nil
+	})
+	f.Want(t, onOther+schema+"; skep exec shop_web sh -c 'echo web $V'", "1 2\nweb 2")
+	backup := regexp.MustCompile(`before it: backup (\w+)`).FindStringSubmatch(record)
+	if backup == nil {
+		t.Fatalf("the deployment has no backup:\n%s", record)
+	}
+
+	s.Dev(t, "start", leader)
+	f.Want(t, onOther+"skep volume restore shop_db --backup "+backup[1]+"; skep status", "migration shop_migrate")
+	f.Want(t, onOther+"V=2 "+deploy+"; "+schema, "shop_migrate runs again", "\n1 2\n")
+	if out := f.Sh(t, onOther+"skep status"); strings.Contains(out, "shop_migrate:") {
+		t.Errorf("the problem has not ended:\n%s", out)
+	}
 }

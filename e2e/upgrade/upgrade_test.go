@@ -17,7 +17,9 @@ type scenario struct {
 	name string
 	// halfway runs while m2 is the only upgraded node. It must not replace a container, and may be nil.
 	halfway func(*testing.T)
-	// upgraded runs when all nodes are upgraded.
+	// repair runs when all nodes are upgraded, and ends a problem that the upgrade causes. It is like halfway otherwise.
+	repair func(*testing.T)
+	// upgraded runs after that.
 	upgraded func(*testing.T)
 }
 
@@ -29,6 +31,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	stackScenario,
 	gitScenario,
 	userScenario,
+	deploymentScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under
@@ -61,6 +64,11 @@ func testUpgrade(t *testing.T, s *servers, finish func(*testing.T, *servers)) {
 		}
 	}
 	finish(t, s)
+	for _, one := range list {
+		if one.repair != nil {
+			t.Run(one.name+" repair", one.repair)
+		}
+	}
 
 	s.wantHealthy(t, harness.SkepBinary(t))
 	old, err := s.oldNodes(t, "m1")

@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/deployer"
+	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/features"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
@@ -77,19 +78,20 @@ func startDaemon(s *swarm) *daemon {
 		})
 	}
 	d, log := &daemon{swarm: s, listener: bufconn.Listen(1 << 14)}, slog.New(slog.DiscardHandler)
-	members := fixture.Members{fixture.Member(1, "n1", true)}
+	members, progress := fixture.Members{fixture.Member(1, "n1", true)}, new(deployprogress.Board)
 	leader, calls := grpc.NewServer(grpc.UnaryInterceptor(d.receivePrincipal)), bufconn.Listen(1<<14)
-	features.Register(leader, ops.Config{State: s.state, Membership: members, Random: rand.Reader}, features.Nodes{})
+	features.Register(leader, ops.Config{State: s.state, Membership: members, Random: rand.Reader}, features.Nodes{DeploymentProgress: progress})
 	skepv1.RegisterInsightServer(leader, insight.New(s.state, members))
 	d.conn = must(grpc.NewClient("passthrough:leader", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithUnaryInterceptor(sendPrincipal),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return calls.DialContext(ctx) })))
-	front := &http.Server{Handler: server.NewAPI(server.APIConfig{Daemon: d, Swarm: d, Manager: d, Log: log})}
+	handler := server.NewAPI(server.APIConfig{Daemon: d, Swarm: d, Manager: d, Log: log})
+	front := &http.Server{Handler: handler}
 	var servers sync.WaitGroup
 	servers.Go(func() { _ = leader.Serve(calls) })
 	servers.Go(func() { _ = front.Serve(d.listener) })
 	s.Cleanup(func() { _ = front.Close(); _ = d.conn.Close(); leader.Stop(); servers.Wait() })
-	s.leaders = append(s.leaders, deployer.Deployer{State: slowWrites{s.state}, API: front.Handler, Log: log}.Run,
+	s.leaders = append(s.leaders, deployer.Deployer{State: slowWrites{s.state}, Services: handler, Progress: progress, Log: log}.Run,
 		stackrollback.Controller{State: s.state, Log: log}.Run)
 	s.elect()
 	d.skep = skepclient.New(d.client())

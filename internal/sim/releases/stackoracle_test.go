@@ -11,8 +11,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/status/notify"
 )
 
@@ -44,7 +46,9 @@ type observation struct {
 
 func (m *team) observe() observation {
 	s, o := m.state.View(), observation{services: map[string]serviceView{}, notifications: map[string]notify.Finding{}}
-	versionOf := func(spec *api.TaskSpec) version { return version{spec.GetContainer().GetImage(), m.password(spec)} }
+	versionOf := func(spec *api.TaskSpec) version {
+		return version{image: spec.GetContainer().GetImage(), password: m.password(spec), volume: volumeOf(spec)}
+	}
 	for service := range s.ServicesOfStack(stack) {
 		v, ready, others := versionOf(service.GetSpec().GetTask()), uint64(0), 0
 		for t := range s.TasksByService(service.GetId()) {
@@ -57,6 +61,7 @@ func (m *team) observe() observation {
 			}
 		}
 		isComplete := ready >= max(1, service.GetSpec().GetReplicated().GetReplicas()) && others == 0
+		v.allows = allowListOf(service.GetSpec())
 		o.services[model.NameOf(service)] = serviceView{v, isComplete && behaviour(v.image) == good}
 	}
 	if list := must(m.skep.ListDeployments(m.Context(), stack)).GetDeployments(); len(list) > 0 {
@@ -82,6 +87,7 @@ type revision interface {
 	GetNumber() uint64
 	GetCurrent() bool
 	GetIncomplete() bool
+	GetMessage() string
 }
 
 func (m *team) history(name string) map[uint64]revision {
@@ -190,6 +196,53 @@ func (m *team) checkRollback(scope string, revisions map[uint64]revision, d *ske
 			m.require(strings.Contains(m.output, "keeps its value"), "%s keeps its password, and the command does not say so", name)
 		}
 	}
+}
+
+func (m *team) service(name string) *api.Service {
+	return m.state.View().Service(m.state.View().IDByName(model.Services, name))
+}
+
+func allowListOf(spec *api.ServiceSpec) string {
+	return spec.GetAnnotations().GetLabels()[routes.AllowLabel]
+}
+
+// volumeOf returns the volume of a database as the file names it, or "".
+func volumeOf(spec *api.TaskSpec) string {
+	for _, mount := range spec.GetContainer().GetMounts() {
+		if mount.GetTarget() == "/data" {
+			return strings.TrimPrefix(mount.GetSource(), stack+"_")
+		}
+	}
+	return ""
+}
+
+// checkProtection checks that no rollback since the last call has let more clients in, or has taken a database that can
+// run from its volume, unless the user has consented.
+func (m *team) checkProtection(hasConsent bool) {
+	for _, name := range []string{web, db} {
+		revisions := history.Of(m.state.View(), m.service(name).GetId())
+		for i, r := range revisions {
+			if r.Number <= m.checked[name] || !r.AsStack().IsRollback || hasConsent {
+				continue
+			}
+			before := revisions[i+1].Spec
+			isAsStrict := slices.Index(allowLists, allowListOf(r.Spec)) >= slices.Index(allowLists, allowListOf(before))
+			m.require(isAsStrict, "revision %d of %s lets more clients in", r.Number, name)
+			hasRun := behaviour(before.GetTask().GetContainer().GetImage()) == good
+			m.require(!hasRun || volumeOf(r.Spec.GetTask()) == volumeOf(before.GetTask()), "revision %d of %s hides its data", r.Number, name)
+		}
+		if len(revisions) > 0 {
+			m.checked[name] = revisions[0].Number
+		}
+	}
+}
+
+// checkLastWorkingRelease checks that the history has the last deployment that succeeded, unless a rollback has left it.
+func (m *team) checkLastWorkingRelease() {
+	isListed := slices.ContainsFunc(slices.Collect(maps.Values(m.history(stack))), func(r revision) bool {
+		return strings.HasSuffix(r.GetMessage(), m.worked)
+	})
+	m.require(m.worked == "" || isListed, "the history has lost %s", m.worked)
 }
 
 var advisedRollback = regexp.MustCompile("`skep rollback ([^`]+)`")

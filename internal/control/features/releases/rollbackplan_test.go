@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -20,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	core "github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/status/notify"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -126,7 +128,7 @@ func (s *shop) settle(failing ...string) {
 }
 
 // play runs commands that are separated by semicolons, and returns the error of the last. A deployment is a list of
-// SERVICE=VERSION, PW=VALUE and !SERVICE for one that fails.
+// SERVICE=VERSION, PW=VALUE, replicas=N for web, volume=NAME for db, and !SERVICE for one that fails.
 func (s *shop) play(commands string) (err error) {
 	s.Helper()
 	for command := range strings.SplitSeq(commands, ";") {
@@ -137,6 +139,8 @@ func (s *shop) play(commands string) (err error) {
 		case "restart":
 			s.edit("web", func(spec *api.ServiceSpec) { spec.Task.ForceUpdate++ })
 			s.settle(words[1:]...)
+		case "scale":
+			s.edit("web", scaleTo(words[1]))
 		case "advice":
 			err = s.rollBack(strings.Fields(strings.TrimPrefix(s.advice(), "skep rollback ")))
 		case "rollback":
@@ -147,6 +151,11 @@ func (s *shop) play(commands string) (err error) {
 		s.settle()
 	}
 	return err
+}
+
+func scaleTo(replicas string) func(*api.ServiceSpec) {
+	n, _ := strconv.ParseUint(replicas, 10, 64)
+	return func(spec *api.ServiceSpec) { spec.GetReplicated().Replicas = n }
 }
 
 func (s *shop) advice() string {
@@ -168,6 +177,12 @@ func (s *shop) deploy(words []string) {
 				s.check(err)
 				edits[service] = append(edits[service], fixture.WithContainer(func(c *api.ContainerSpec) { c.Secrets[0].SecretId = now.GetSecret().GetId() }))
 			}
+		case name == "replicas":
+			edits["web"] = append(edits["web"], scaleTo(value))
+		case name == "volume":
+			edits["db"] = append(edits["db"], fixture.WithContainer(func(c *api.ContainerSpec) {
+				c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value, Target: "/data"}}
+			}))
 		default:
 			edits[name] = append(edits[name], fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = imageOf(name, value) }))
 		}
@@ -186,6 +201,7 @@ func (s *shop) deploy(words []string) {
 
 func (s *shop) rollBack(args []string) (err error) {
 	options := &skepv1.RollbackOptions{Secrets: slices.Contains(args, "--secrets"), Jobs: slices.Contains(args, "--jobs")}
+	options.Accept = slices.Contains(args, "--accept")
 	var number uint64
 	if len(args) > 1 {
 		number, _ = strconv.ParseUint(args[1], 10, 64) // zero for a flag
@@ -199,7 +215,8 @@ func (s *shop) rollBack(args []string) (err error) {
 	return err
 }
 
-// String returns the versions of web, worker, migrate and db, each with the value of its secret.
+// String returns the versions of web, worker, migrate and db, each with the value of its secret, its volume, and its
+// replicas unless it has one.
 func (s *shop) String() string {
 	var parts []string
 	for _, name := range []string{"web", "worker", "migrate", "db"} {
@@ -207,6 +224,12 @@ func (s *shop) String() string {
 		part := c.GetImage()[len(c.GetImage())-1:]
 		for _, r := range c.GetSecrets() {
 			part += string(s.state.View().Secret(r.GetSecretId()).GetSpec().GetData())
+		}
+		for _, m := range c.GetMounts() {
+			part += m.GetSource()
+		}
+		if n := s.service(name).GetSpec().GetReplicated(); n != nil && n.GetReplicas() != 1 {
+			part += fmt.Sprint("x", n.GetReplicas())
 		}
 		parts = append(parts, part)
 	}
@@ -221,8 +244,24 @@ func TestRollbackPlan(t *testing.T) {
 		{"also one that has failed", "web=2; restart web; rollback shop", "1a 1a 1 1", ""},
 		{"only a restart", "restart; rollback shop", "1a 1a 1 1", unchanged},
 		{"only a restart that is paused", "restart web; rollback shop", "1a 1a 1 1", ""},
-		{"a second rollback undoes the first", "web=2; rollback shop; rollback shop", "2a 1a 1 1", ""},
-		{"advice does not", "web=2; web=3; advice; advice", "1a 1a 1 1", ""},
+		{"a second rollback changes nothing", "web=2; web=3; rollback shop; rollback shop", "2a 1a 1 1", "as in `skep rollback shop 1`"},
+		{"a number undoes it", "web=2; rollback shop; rollback shop 2", "2a 1a 1 1", ""},
+		{"the last release that worked stays", "web=2" + strings.Repeat("; web=3 !web; web=4 !web", 8) + "; rollback shop", "2a 1a 1 1", ""},
+		{"also for its service", "web=2" + strings.Repeat("; web=3 !web; web=4 !web", 8) + "; rollback shop_web", "2a 1a 1 1", ""},
+		{"a bad release and then a bad value", "web=2; web=3 !web; PW=b !web; rollback shop", "2a 1a 1 1", ""},
+		{"two bad values", "web=2; PW=b !web; PW=c !web; rollback shop", "2a 1a 1 1", ""},
+		{"three", "web=2; PW=b !web; PW=c !web; PW=d !web; rollback shop", "2a 1a 1 1", ""},
+		{"scaling is no release", "web=2; scale 3; rollback shop", "1ax3 1a 1 1", ""},
+		{"also for a service", "web=2; scale 3; rollback shop_web", "1ax3 1a 1 1", ""},
+		{"and no target", "scale 0; web=2 replicas=2; rollback shop", "1a 1a 1 1", ""},
+		{"a number returns the replicas", "web=2; scale 3; rollback shop 1", "1a 1a 1 1", ""},
+		{"those of a release return", "web=2 replicas=3; rollback shop", "1a 1a 1 1", ""},
+		{"only scaling", "scale 3; rollback shop", "1ax3 1a 1 1", unchanged},
+		{"a database keeps its volume", "web=3 volume=old; web=2 volume=new; rollback shop", "3a 1a 1 1new", ""},
+		{"unless the user consents", "web=3 volume=old; web=2 volume=new; rollback shop --accept", "3a 1a 1 1old", ""},
+		{"or it has never been ready", "web=3 volume=old; web=2 volume=new !db; rollback shop", "3a 1a 1 1old", ""},
+		{"only a volume", "volume=old; volume=new; rollback shop_db", "1a 1a 1 1new", "--accept` returns it too"},
+		{"advice goes back further", "web=2; web=3; advice; advice", "1a 1a 1 1", ""},
 		{"a revision that runs", "web=2; rollback shop 1; rollback shop 1", "1a 1a 1 1", ""},
 
 		{"values stay", "web=2 PW=b; rollback shop", "1b 1b 1 1", ""},
@@ -295,5 +334,53 @@ func TestRollbackIsADeployment(t *testing.T) {
 	s.check(s.play("rollback shop 2 --jobs"))
 	if got := core.StateText(core.SummaryOf(s.state.View(), "shop", "bad")); got != "deployed" {
 		t.Errorf("the deployment that has returned is %s", got)
+	}
+}
+
+func TestMigrationRunsAgain(t *testing.T) {
+	const kept, replaced = "a rollback has kept it", "its data is from before its last run"
+	for _, c := range []struct {
+		// restores follow the commands. "old" is a backup from before the migration, and "new" one from after it.
+		commands, restores, want string
+		isProblem                bool
+	}{
+		{"web=2 migrate=2", "", "", false},
+		{"web=2 migrate=2; rollback shop", "", kept, false},
+		{"web=2 migrate=2; rollback shop_web", "", kept, false},
+		{"web=2 migrate=2; rollback shop --jobs", "", "", false},
+		{"web=2 migrate=2; web=3; rollback shop", "", "", false},
+		{"web=2 migrate=2; rollback shop; web=3 migrate=3", "", "", false},
+		{"web=2 migrate=2", "old", replaced, true},
+		{"web=2 migrate=2", "new", "", false},
+		{"web=2 migrate=2", "old revert", "", false},
+		{"web=2 migrate=2", "old revert revert", replaced, true}, //nolint:dupword // two steps
+		{"web=2 migrate=2", "old dismiss", "", false},
+		{"web=2 migrate=2; rollback shop", "old", replaced, false}, // the code is as old as the data
+	} {
+		s := newShop(t)
+		s.write(func(tx *store.Tx) error {
+			return core.EditHistory(tx, rand.Reader, "shop", func(h *skepv1.DeploymentHistory) {
+				h.Dependencies = []*skepv1.ServiceDependencies{{Service: "shop_web", DependsOn: []string{"shop_migrate"}}}
+			})
+		})
+		dataTimes := map[string]time.Time{"old": time.Now()}
+		s.check(s.play(c.commands))
+		dataTimes["new"], dataTimes["revert"] = time.Now(), time.Now()
+		for i, step := range strings.Fields(c.restores) {
+			transfer := &skepv1.VolumeTransfer{Id: fmt.Sprint(i), Slots: []*skepv1.Slot{{Service: "shop_db", Slot: 1}}}
+			if step == "revert" {
+				transfer.Reverts = fmt.Sprint(i - 1)
+			}
+			s.write(func(tx *store.Tx) error {
+				if step == "dismiss" {
+					return reruns.Dismiss(tx, rand.Reader, s.service("migrate"))
+				}
+				return reruns.NoteTransfer(tx, rand.Reader, transfer, dataTimes[step])
+			})
+		}
+		got, isProblem := reruns.Of(s.state.View(), "shop")["shop_migrate"], len(reruns.MissingIn(s.state.View(), "shop")) > 0
+		if got != c.want || isProblem != c.isProblem {
+			t.Errorf("%s, then %q: got %q, and a problem: %t", c.commands, c.restores, got, isProblem)
+		}
 	}
 }

@@ -98,25 +98,25 @@ func TestRotateAndRollBack(t *testing.T) {
 	if current() != "s" {
 		t.Errorf("the secret is %s, which is not what it was", current())
 	}
-	back() // a rollback is undone like a rotation
-	wantSecrets(t, state, map[string]string{"db": "two", "db.1": "one", "other": "x"}, map[string]string{"a": "two", "j": "two"})
+	back() // repeating it changes nothing
+	wantSecrets(t, state, map[string]string{"db": "one", "db.2": "two", "other": "x"}, map[string]string{"a": "one", "j": "one"})
 	// A former value goes with the next rotation, unless a task or an unfinished update still may need it.
 	fixture.SucceedRollouts(t, state)
-	if resp := rotate("three"); resp.GetVersion() != 3 || len(resp.GetRemoved()) != 1 || resp.GetRemoved()[0] != "db.1" {
+	if resp := rotate("three"); resp.GetVersion() != 3 || len(resp.GetRemoved()) != 1 || resp.GetRemoved()[0] != "db.2" {
 		t.Errorf("rotated: %v", resp)
 	}
-	two := state.View().IDByName(model.Secrets, "db.2")
+	one := state.View().IDByName(model.Secrets, "db.1")
 	_, err := state.Update(ctx, func(tx *store.Tx) error {
 		return tx.Create(&api.Task{
 			Id: "old", DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
-			Spec: refersTo("", "", two, "db").GetSpec().GetTask(),
+			Spec: refersTo("", "", one, "db").GetSpec().GetTask(),
 		})
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	rotate("four")
-	wantSecrets(t, state, map[string]string{"db": "four", "db.2": "two", "db.3": "three", "other": "x"}, map[string]string{"a": "four"})
+	wantSecrets(t, state, map[string]string{"db": "four", "db.1": "one", "db.3": "three", "other": "x"}, map[string]string{"a": "four"})
 	// Who edits the labels does not break what follows.
 	o := ops.New(ops.Config{State: state, Random: new(fixture.Zeros)})
 	id := current()

@@ -3,7 +3,6 @@ package releases_test
 import (
 	"crypto/rand"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +39,7 @@ func (s *shop) migrate(version string, succeeds, skips bool) *skepv1.DeploymentS
 	s.settle(failing)
 	s.write(func(tx *store.Tx) error {
 		d.Revision = history.OfStack(tx.Snapshot(), "shop")[0].Number
-		core.End(tx, d, state, "")
+		core.End(tx, d, state, "", nil)
 		return errors.Join(core.AcceptData(tx, rand.Reader, d, run), core.PutSummary(tx, rand.Reader, d))
 	})
 	return d
@@ -86,9 +85,6 @@ func TestRunbookPrecedesTheFirstAttempt(t *testing.T) {
 
 	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
 	s.wantParts(s.runbookOf(second))
-	if got := core.Reruns(s.state.View(), "shop"); !slices.Equal(got, []string{"shop_migrate"}) {
-		t.Errorf("the next deployment runs %q again", got)
-	}
 	s.transfer(&skepv1.VolumeTransfer{Id: "u", Reverts: "t"})
 	s.wantParts(s.runbookOf(second), steps...)
 

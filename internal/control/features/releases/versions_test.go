@@ -155,6 +155,7 @@ func TestDeploymentNeverUndoesRotation(t *testing.T) {
 		default:
 			_, err = releases.NewRotation(s.state, rand.Reader).Rollback(t.Context(), &skepv1.RollbackSecretRequest{SecretId: s.secret().GetId()})
 		}
+		fixture.SucceedRollouts(t, s.state)
 		if got := string(s.secret().GetSpec().GetData()); err != nil || got != step.want {
 			t.Fatalf("step %d, %v: the value is %q, %v", i, step, got, err)
 		}

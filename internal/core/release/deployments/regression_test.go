@@ -1,6 +1,8 @@
 package deployments_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,20 +33,25 @@ func TestRegressionEndsOnce(t *testing.T) {
 }
 
 func TestCauseQuotesNothing(t *testing.T) {
-	for _, c := range []struct {
-		state       deployments.State
-		error, want string
-	}{
-		{deployments.BuildFailed, "services.web.build: RUN echo hunter2 failed", "the image of service web could not be built"},
-		{deployments.Refused, "read compose file: services.web.volumes: invalid spec: hunter2", "the compose files are not valid at services.web.volumes"},
-		{deployments.Failed, "service web: exit 1: hunter2", ""},
-		{deployments.Refused, "services.web.ports: \"hunter2\" is not the service's port. Next", "services.web.ports: … is not the service's port"},
-		{deployments.Refused, "cannot unmarshal `hunter2` or 'hunter2", "cannot unmarshal … or …"},
-		{deployments.Refused, "the swarm refuses the deployment, and nothing was changed\nservice a: run `skep https enable`\nb", "service a: run `skep https enable`"},
-	} {
-		if got := deployments.Cause(&skepv1.DeploymentSummary{State: c.state, Error: c.error}); got != c.want {
-			t.Errorf("the cause of %q is %q, want %q", c.error, got, c.want)
+	const private = "hunter2"
+	for number, name := range skepv1.DeploymentFailure_Code_name {
+		failure := deployments.NewFailure(deployments.Code(number), "web", private, private)
+		summary := &skepv1.DeploymentSummary{Error: deployments.Text(failure), Failure: deployments.Summarize(failure)}
+		// These have only names and Skep's own words as their arguments.
+		isPublic := slices.Contains([]deployments.Code{
+			deployments.CodeCanceled, deployments.CodeServiceRemoved, deployments.CodeDependencyCycle,
+		}, failure.GetCode())
+		if failure.GetCode() == deployments.CodeWriteFailed || failure.GetCode() == deployments.CodePaused {
+			failure.Arguments[0] = "update"
+			summary.Failure = deployments.Summarize(failure)
 		}
+		if got := deployments.Cause(summary) + summary.GetFailure().String(); strings.Contains(got, private) != isPublic || strings.Contains(got, "{") {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+	old := &skepv1.DeploymentSummary{State: deployments.Refused, Error: "read compose file: " + private}
+	if got := deployments.Cause(old); got != "" {
+		t.Errorf("a failure without a code has the cause %q", got)
 	}
 }
 

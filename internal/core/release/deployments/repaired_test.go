@@ -43,6 +43,7 @@ func TestRollbacksOfServicesRepair(t *testing.T) {
 func TestNodeOutOfMemoryAdvisesNoRollback(t *testing.T) {
 	got := deployments.Explain(&skepv1.DeploymentSummary{
 		State: deployments.Failed, Broken: []string{"db"}, Advice: "skep rollback shop 2", Error: lifecycle.OutOfMemory(0, true),
+		Failure: &deployments.Failure{Code: deployments.CodeTasksFail, NodeOutOfMemory: true},
 	})
 	if strings.Contains(got, "rollback") || !strings.Contains(got, "free memory") {
 		t.Error(got)

@@ -98,7 +98,7 @@ func TestSubmittedSummary(t *testing.T) {
 			return err
 		}
 		d := deployments.SummaryOf(tx.Snapshot(), "shop", "slow")
-		deployments.End(tx, d, deployments.Interrupted, "no quorum")
+		deployments.End(tx, d, deployments.Interrupted, "no quorum", nil)
 		return deployments.PutSummary(tx, rand.Reader, d)
 	}); err != nil {
 		t.Fatal(err)

@@ -57,13 +57,41 @@ func ValueHasWorked(s *store.Snapshot, value *api.Secret) (hasWorked bool) {
 		if !slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), isOfSecret) {
 			continue
 		}
-		if HasFailedWith(s, service, value.GetId()) {
+		if HasFailedWith(s, service, value.GetId()) || hasFailedElsewhere(s, service, value) {
 			return false
 		}
 		_, works := outcomeWith(s, service, value.GetId())
 		hasWorked = hasWorked || works
 	}
 	return hasWorked
+}
+
+// hasFailedElsewhere reports whether a service has got the value of a variable in the same revision of its stack as
+// another that has only failed with it. Each has a secret of its own for the variable.
+func hasFailedElsewhere(s *store.Snapshot, service *api.Service, value *api.Secret) bool {
+	variableOf := func(secret *api.Secret) string {
+		return secret.GetSpec().GetAnnotations().GetLabels()[secretspec.VariableLabel]
+	}
+	var since uint64
+	for _, r := range Of(s, service.GetId()) {
+		if model.UsesSecret(r.Spec.GetTask().GetContainer(), value.GetId()) {
+			since = r.stack
+		}
+	}
+	if variableOf(value) == "" || since == 0 {
+		return false
+	}
+	for other := range s.ServicesOfStack(stackOf(service.GetSpec())) {
+		for _, r := range Of(s, other.GetId()) {
+			for _, ref := range r.Spec.GetTask().GetContainer().GetSecrets() {
+				isOfVariable := variableOf(s.Secret(s.IDByName(model.Secrets, ref.GetSecretName()))) == variableOf(value)
+				if r.stack == since && isOfVariable && HasFailedWith(s, other, ref.GetSecretId()) {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // FormerValues returns the former values of a secret, in the order in which they were replaced, the last first.

@@ -163,7 +163,7 @@ func (sc *scope) noteValues(p *Plan, step *Step, target *api.ServiceSpec) {
 }
 
 // howToKeep says how to prevent that the next deployment replaces a restored value again, if it would. A plan says
-// that once for each variable, because running the command twice would undo it.
+// that once for each variable.
 func (p *Plan) howToKeep(s *store.Snapshot, former *api.Secret) string {
 	if former == nil || !variables.Fills(s, former) {
 		return ""

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/release/variables"
@@ -25,12 +26,12 @@ func TestPreviousValues(t *testing.T) {
 		"ola=1 bob=2 ola=2":           "2 by bob, was 1 by ola",
 		"ola=1 ola=2 admin=2":         "2 by admin, was 1 by ola",
 		"ola= ola=2 bob<":             " by bob, was 2 by ola",
-		"ola=1 ola=2 bob< ola<":       "2 by ola, was 1 by bob",
+		"ola=1 ola=2 bob< ola<":       "1 by bob, was 2 by ola",
 		"admin=1 admin=2 ola<":        "1 by ola over an admin, was 2 by admin",
 		"admin=1 ola=2 admin<":        "1 by admin, was 2 by ola over an admin",
 		"ola=1 admin=2 admin<":        "1 by ola over an admin, was 2 by admin",
 		"ola=1 ola=2 admin<":          "1 by ola, was 2 by ola",
-		"ola=1 admin=2 admin< admin<": "2 by admin, was 1 by ola over an admin", //nolint:dupword // two steps
+		"ola=1 admin=2 admin< admin<": "1 by ola over an admin, was 2 by admin", //nolint:dupword // two steps
 		"old=1 admin=2 admin<":        "1, was 2 by admin",
 		"ola=1 ola=2 ola- ola=3":      "3 by ola",
 		"ola=1 ola<":                  "variable A of stack shop has no previous value: store one with `skep env set shop A=VALUE`",
@@ -53,7 +54,7 @@ func TestPreviousValues(t *testing.T) {
 			if user == "old" {
 				by = nil
 			}
-			v, _, err = variables.Change(v, req, by)
+			v, _, err = variables.Change(v, req, by, variables.Usage{})
 		}
 		got := describe(v.GetValues()["A"], v.GetAuthors()["A"])
 		if p := v.GetPrevious()["A"]; p != nil {
@@ -73,7 +74,7 @@ func TestPreviousValuesAreBounded(t *testing.T) {
 	change := func(req *skepv1.SetVariablesRequest, wantPrevious ...string) {
 		t.Helper()
 		var err error
-		if v, _, err = variables.Change(v, req, &variables.Author{User: "ola"}); err != nil {
+		if v, _, err = variables.Change(v, req, &variables.Author{User: "ola"}, variables.Usage{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := slices.Sorted(maps.Keys(v.GetPrevious())); !slices.Equal(got, wantPrevious) {
@@ -90,13 +91,13 @@ func TestPreviousValuesAreBounded(t *testing.T) {
 	change(set("A", large+"2"), "A", "C") // a stack at the limit can be changed
 	change(set("A", "small"), "A", "C")
 	change(set("B", large), "A", "C")
-	if _, _, err := variables.Change(v, &skepv1.SetVariablesRequest{Restore: []string{"A"}}, nil); err == nil {
+	if _, _, err := variables.Change(v, &skepv1.SetVariablesRequest{Restore: []string{"A"}}, nil, variables.Usage{}); err == nil {
 		t.Error("a rollback exceeds the limit of the values")
 	}
 	change(set("B", "small"), "B", "C")
 
 	both := &skepv1.SetVariablesRequest{Set: map[string]string{"C": "3"}, Restore: []string{"C"}}
-	if _, _, err := variables.Change(v, both, nil); err == nil {
+	if _, _, err := variables.Change(v, both, nil, variables.Usage{}); err == nil {
 		t.Error("a variable is both set and restored")
 	}
 }
@@ -107,5 +108,42 @@ func TestPreviousValuesAreMasked(t *testing.T) {
 	})
 	if got := mask.Text("hunter-2 is not hunter-1"); got != "<KEY> is not <previous KEY>" {
 		t.Error(got)
+	}
+}
+
+func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
+	// A step is a value, "ok" for a deployment that succeeds, or "<" for a rollback.
+	for steps, want := range map[string]string{
+		"good ok bad worse <":               "good",
+		"good ok bad worse < < <":           "good",
+		"good ok bad worse worst ok <":      "good",
+		"old ok good ok bad worse <":        "good",
+		"good ok bad < worse worst <":       "good",
+		"good ok bad good worse worst <":    "good",
+		"first second third <":              "second",
+		"first second third < <":            "second",
+		"good ok unwanted ok < ok newer <":  "good",
+		"good ok unwanted ok < newer bad <": "good",
+	} {
+		var v *skepv1.StackVariables
+		usage := variables.Usage{Now: time.Unix(1e9, 0)}
+		for step := range strings.FieldsSeq(steps) {
+			usage.Now = usage.Now.Add(time.Minute)
+			req := &skepv1.SetVariablesRequest{Stack: "shop", Set: map[string]string{"A": step}}
+			switch step {
+			case "ok":
+				usage.Succeeded, usage.Settings = usage.Now, [][]byte{[]byte("A=" + v.GetValues()["A"])}
+				continue
+			case "<":
+				req.Set, req.Restore = nil, []string{"A"}
+			}
+			var err error
+			if v, _, err = variables.Change(v, req, nil, usage); err != nil {
+				t.Fatalf("%s: %v", steps, err)
+			}
+		}
+		if got := v.GetValues()["A"]; got != want {
+			t.Errorf("%s: got %s, want %s", steps, got, want)
+		}
 	}
 }

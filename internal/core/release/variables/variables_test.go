@@ -47,7 +47,7 @@ func TestAuthors(t *testing.T) {
 				by = nil
 			}
 			var err error
-			if stored, resp, err = variables.Change(stored, req, by); err != nil {
+			if stored, resp, err = variables.Change(stored, req, by, variables.Usage{}); err != nil {
 				t.Fatalf("%s: %v", steps, err)
 			}
 		}
@@ -70,11 +70,11 @@ func TestAuthors(t *testing.T) {
 // The authors must not make a stack's variables too large that 1.0.0 has accepted.
 func TestAuthorsDoNotCountAsValues(t *testing.T) {
 	req := &skepv1.SetVariablesRequest{Stack: "shop", Set: map[string]string{"A": strings.Repeat("x", variables.MaxBytes-20)}}
-	if _, _, err := variables.Change(nil, req, &variables.Author{User: strings.Repeat("a", 40)}); err != nil {
+	if _, _, err := variables.Change(nil, req, &variables.Author{User: strings.Repeat("a", 40)}, variables.Usage{}); err != nil {
 		t.Error(err)
 	}
 	req.Set["B"] = strings.Repeat("x", 20)
-	if _, _, err := variables.Change(nil, req, nil); err == nil {
+	if _, _, err := variables.Change(nil, req, nil, variables.Usage{}); err == nil {
 		t.Error("the limit is not enforced")
 	}
 }

@@ -11,7 +11,10 @@ import (
 
 func TestCombine(t *testing.T) {
 	open, reached := Verdict{}, Verdict{State: deployments.Deployed}
-	failed, paused := Verdict{State: deployments.Failed, Reason: "a"}, Verdict{State: deployments.Stopped, Reason: "b"}
+	missed := func(state deployments.State, text string) Verdict {
+		return Verdict{State: state, Failures: []*deployments.Failure{{Arguments: []string{text}}}}
+	}
+	failed, paused := missed(deployments.Failed, "a"), missed(deployments.Stopped, "b")
 	for name, c := range map[string]struct {
 		each []Verdict
 		want Verdict
@@ -20,13 +23,13 @@ func TestCombine(t *testing.T) {
 		"all reached":           {[]Verdict{reached, reached}, reached},
 		"one open":              {[]Verdict{open, reached}, open},
 		"a failure ends it":     {[]Verdict{open, failed, reached}, failed},
-		"a pause and a failure": {[]Verdict{failed, paused, failed}, Verdict{State: deployments.Stopped, Reason: "a\nb\na"}},
+		"a pause and a failure": {[]Verdict{failed, paused, failed}, missed(deployments.Stopped, "a\nb\na")},
 	} {
 		var watches []Watch
 		for _, v := range c.each {
 			watches = append(watches, Watch{Verdict: v})
 		}
-		if got := Combine(watches); got != c.want {
+		if got := Combine(watches); got.State != c.want.State || got.Reason() != c.want.Reason() {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

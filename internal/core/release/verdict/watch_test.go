@@ -23,7 +23,7 @@ func TestWaitEndsForChoice(t *testing.T) {
 				t.Fatalf("goal %d: a passing doubt ends the wait: %v", g, v)
 			}
 		}
-		if v := observe(choice); !v.IsMissed() || !strings.Contains(v.Reason, choice) {
+		if v := observe(choice); !v.IsMissed() || !strings.Contains(v.Reason(), choice) {
 			t.Errorf("goal %d: got %v", g, v)
 		}
 	}

@@ -7,9 +7,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// TestWhyKept checks which services AfterFailure leaves alone. The model in sim/releases checks what follows from that.
+// TestWhyKept checks which services of a failed commit stay. The model in sim/releases checks what follows from that.
 func TestWhyKept(t *testing.T) {
 	const writes = "it writes data"
 	mounting := func(m *api.Mount, order api.UpdateConfig_UpdateOrder) *api.ServiceSpec {
@@ -46,8 +47,15 @@ func TestWhyKept(t *testing.T) {
 		"read-only":      {both(mounting(&api.Mount{Type: api.Mount_VOLUME, Readonly: true}, api.UpdateConfig_STOP_FIRST)), ""},
 		"tmpfs":          {both(mounting(&api.Mount{Type: api.Mount_TMPFS}, api.UpdateConfig_STOP_FIRST)), ""},
 	} {
-		c.change.Name = name
-		if got := whyKept(c.change, run); got != c.want {
+		step := &Step{Name: name, Service: c.change.Service, Spec: c.change.Service.GetPreviousSpec(), Writes: true}
+		sc, plan := &scope{Request: Request{Commit: &Commit{Run: run}}, s: store.Empty()}, &Plan{Steps: []*Step{step}}
+		sc.keepJobs(plan)
+		sc.keepWriters(plan)
+		var got string
+		for _, kept := range plan.Kept {
+			got += kept.GetReason()
+		}
+		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
