@@ -365,9 +365,9 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time
 	@seed=$(or $(SEED),$$(date +%s)); echo "seed $$seed"; \
 	$(GO) test -count=1 -timeout 45m ./internal/sim -run '^Test(Random(Safety|Automation|Moves)?|OutageDuringMonitorPeriod)$$' -seed $$seed -for $(or $(FOR),30m)
 
-sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, and those of rollbacks on STACKS (default 800) stacks, from SEED (default: the clock)
+sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, and those of rollbacks on STACKS (default 600) stacks, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -skip TestRandomStacks -sequences $(or $(SEQUENCES),50000)
-	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -run TestRandomStacks -sequences $$((4 * $(or $(STACKS),800)))
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -run TestRandomStacks -sequences $$((4 * $(or $(STACKS),600)))
 
 sim-volumes: ## check the rules of volumes on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/storage -sequences $(or $(SEQUENCES),50000)

@@ -162,7 +162,7 @@ func (w wiki) guards(t *testing.T) {
 	w.WantRefused(t, "m1", "in use by the following service: wiki_admin", "secret", "rm", "wiki_users")
 	w.label(t, "wiki_admin", "--label-add", "skep.https.allow=192.0.2.0/24")
 	w.want(t, "w1", "https://anna:second@admin.wiki.test/", "403")
-	w.Docker(t, "m1", "service", "rollback", "--detach", "wiki_admin")
+	w.Must(t, "", "rollback wiki_admin --accept")
 	w.want(t, "w1", "https://anna:second@admin.wiki.test/", "200")
 	w.label(t, "wiki_admin", "--label-add", "skep.https.users.paths=/login")
 	w.want(t, "w1", "https://admin.wiki.test/", "200")

@@ -74,17 +74,16 @@ func TestEndOfBackupsIsReported(t *testing.T) {
 	p.Must(t, "", harness.DeployAndWait)
 
 	write(label, "entrypoint: [sh, -c, 'exit 1'],")
-	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, warning) {
+	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "the backups of shop_db") {
 		t.Errorf("the automatic rollback: %v\n%s", err, out)
 	}
+	s.wantNote(t, false)
+	s.must(t, "volume backup shop_db", "succeeded")
+
+	p.Must(t, "", "rollback shop 1 --accept --plan", warning)
+	p.Must(t, "", "rollback shop_db 1 --accept", warning)
 	s.wantNote(t, true)
 	write(label, "")
-	p.Must(t, "", harness.DeployAndWait)
-	s.wantNote(t, false)
-
-	p.Must(t, "", "rollback shop --plan", warning)
-	p.Must(t, "", "rollback shop_db", warning)
-	s.wantNote(t, true)
 	p.Must(t, "", harness.DeployAndWait)
 	s.must(t, "volume backup shop_db", "succeeded")
 

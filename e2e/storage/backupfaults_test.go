@@ -148,7 +148,7 @@ func (s *backupSwarm) rollBackDuringBackup(t *testing.T) {
 		ended <- out
 	}()
 	wantHookLog(t, data, "before")
-	s.Docker(t, s.m, "service", "rollback", "-d", "rolled")
+	s.must(t, "rollback --detach --accept rolled 1", "")
 	wantHookLog(t, data, "before after")
 	if out := <-ended; !strings.Contains(out, "no longer backed up") {
 		t.Errorf("the command ended with %q", out)

@@ -47,5 +47,5 @@ func TestSharedVolumes(t *testing.T) {
 	wantData()
 
 	s.Docker(t, "m1", "service", "update", "--quiet", "--mount-add", "source=shop_more,target=/more", "shop_blobs")
-	p.Must(t, "", "rollback shop_blobs", "now mounts nothing at /more")
+	p.Must(t, "", "rollback shop_blobs --accept", "now mounts nothing at /more")
 }

@@ -60,7 +60,11 @@ func (m *team) observe() observation {
 				others++
 			}
 		}
-		isComplete := ready >= max(1, service.GetSpec().GetReplicated().GetReplicas()) && others == 0
+		wanted := uint64(1)
+		if mode := service.GetSpec().GetReplicated(); mode != nil {
+			wanted = mode.GetReplicas()
+		}
+		isComplete := ready >= wanted && others == 0
 		v.allows = allowListOf(service.GetSpec())
 		o.services[model.NameOf(service)] = serviceView{v, isComplete && behaviour(v.image) == good}
 	}
@@ -193,7 +197,8 @@ func (m *team) checkRollback(scope string, revisions map[uint64]revision, d *ske
 			m.require(r[name].image == service.image, "%s does not run %s of that release", name, r[name].image)
 		}
 		if then != nil && then[name].password != service.password {
-			m.require(strings.Contains(m.output, "keeps its value"), "%s keeps its password, and the command does not say so", name)
+			isNamed := strings.Contains(m.output, "keeps its value") || strings.Contains(m.output, "gets its earlier value")
+m.require(isNamed, "%s has another password than then, and the command does not say so", name)
 		}
 	}
 }
@@ -216,8 +221,8 @@ func volumeOf(spec *api.TaskSpec) string {
 	return ""
 }
 
-// checkProtection checks that no rollback since the last call has let more clients in, or has taken a database that can
-// run from its volume, unless the user has consented.
+// checkProtection checks that no rollback since the last call has let more clients in, or has taken a database from a volume
+// with which it has been ready, unless the user has consented.
 func (m *team) checkProtection(hasConsent bool) {
 	for _, name := range []string{web, db} {
 		revisions := history.Of(m.state.View(), m.service(name).GetId())
@@ -228,7 +233,8 @@ func (m *team) checkProtection(hasConsent bool) {
 			before := revisions[i+1].Spec
 			isAsStrict := slices.Index(allowLists, allowListOf(r.Spec)) >= slices.Index(allowLists, allowListOf(before))
 			m.require(isAsStrict, "revision %d of %s lets more clients in", r.Number, name)
-			hasRun := behaviour(before.GetTask().GetContainer().GetImage()) == good
+			since, isKnown := m.served.Load(volumeOf(before.GetTask()))
+			hasRun := isKnown && since.(time.Time).Before(r.At.AsTime())
 			m.require(!hasRun || volumeOf(r.Spec.GetTask()) == volumeOf(before.GetTask()), "revision %d of %s hides its data", r.Number, name)
 		}
 		if len(revisions) > 0 {
@@ -242,7 +248,8 @@ func (m *team) checkLastWorkingRelease() {
 	isListed := slices.ContainsFunc(slices.Collect(maps.Values(m.history(stack))), func(r revision) bool {
 		return strings.HasSuffix(r.GetMessage(), m.worked)
 	})
-	m.require(m.worked == "" || isListed, "the history has lost %s", m.worked)
+	listed, _ := m.run("history", stack)
+	m.require(m.worked == "" || isListed, "the history has lost %s:\n%s", m.worked, listed)
 }
 
 var advisedRollback = regexp.MustCompile("`skep rollback ([^`]+)`")

@@ -26,8 +26,15 @@ const (
 	stepsPerStack                   = 8
 )
 
-// TestRandomStacks plays a quarter of -sequences, since each takes almost a second.
+// TestRandomStacks plays a quarter of -sequences, since each takes over a second.
 func TestRandomStacks(t *testing.T) { sequences.Reduced(slow.Pick(4, 20)).Run(t, playStack) }
+
+// TestFoundStacks repeats sequences that have shown a fault. They depend on the list of commands.
+func TestFoundStacks(t *testing.T) {
+	slow.Skip(t)
+	playStack(t, 7, 28, map[string]int{}) // the last release that worked was lost with the revisions after it
+	playStack(t, 7, 62, map[string]int{}) // a right password counted as wrong, because it came with a bad image
+}
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()

@@ -55,6 +55,8 @@ type swarm struct {
 	leaders []func(context.Context) error
 	// outage is set while no task can become healthy, as when the application's database is down.
 	outage atomic.Bool
+	// served has the time at which a database has first been ready with a volume, by the name of that.
+	served sync.Map
 	// livelock is set if the controllers keep writing while no time passes. cancel then stops them.
 	livelock atomic.Bool
 	ctx      context.Context //nolint:containedctx // it bounds all terms
@@ -181,6 +183,9 @@ func (s *swarm) runAgents(ctx context.Context) {
 				case state > api.TaskState_SHUTDOWN:
 					errs = append(errs, tx.Update(withState(t, state, "task: non-zero exit (1)")))
 				default:
+					if state == api.TaskState_RUNNING && behaviour(t.GetSpec().GetContainer().GetImage()) == good {
+						s.served.LoadOrStore(volumeOf(t.GetSpec()), time.Now())
+					}
 					errs = append(errs, tx.Update(withState(t, state, "")))
 				}
 			}

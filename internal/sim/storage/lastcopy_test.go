@@ -266,7 +266,7 @@ func TestLastCopy(t *testing.T) {
 func TestStartedEmpty(t *testing.T) {
 	scenario(t, "the rollback comes first", func(u *user) {
 		u.deploy(serviceSpec("db", 1, nil, "data2"))
-		p := u.wantRemedies(problemcode.VolumeStartedEmpty, "skep rollback db", "skep volume dismiss db")
+		p := u.wantRemedies(problemcode.VolumeStartedEmpty, "skep rollback db --accept", "skep volume dismiss db")
 		if p.GetSeverity() != health.Impaired {
 			u.Errorf("the severity is %s", p.GetSeverity())
 		}
@@ -285,7 +285,7 @@ func TestStartedEmpty(t *testing.T) {
 		u.change("n1", byHand("data2"))
 		u.deploy(serviceSpec("db", 1, nil, "data2"))
 		u.wantNoProblem()
-		u.wantRemedies(problemcode.VolumeUnused, "skep rollback db", "skep volume dismiss db", "skep volume rm data")
+		u.wantRemedies(problemcode.VolumeUnused, "skep rollback db --accept", "skep volume dismiss db", "skep volume rm data")
 	})
 	scenario(t, "so is that of a service whose data can be rebuilt", func(u *user) {
 		u.deploy(serviceSpec("db", 1, optOut, "data2"))

@@ -50,7 +50,9 @@ func IsAdvisable(list []StackRevision, at int) bool {
 // wasRolledBackFrom reports whether a rollback after a revision has left its release.
 func wasRolledBackFrom(list []StackRevision, at int) bool {
 	for i, r := range list[:at] {
-		if left := list[i+1]; r.IsRollback && SameRelease(left, list[at]) && !SameRelease(left, r) {
+		left := list[i+1]
+		hasLeft := r.IsRollback && left.Number+1 == r.Number // the revisions after a retained release may be gone
+		if hasLeft && SameRelease(left, list[at]) && !SameRelease(left, r) {
 			return true
 		}
 	}

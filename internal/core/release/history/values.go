@@ -67,7 +67,7 @@ func ValueHasWorked(s *store.Snapshot, value *api.Secret) (hasWorked bool) {
 }
 
 // hasFailedElsewhere reports whether a service has got the value of a variable in the same revision of its stack as
-// another that has only failed with it. Each has a secret of its own for the variable.
+// another that has only failed with it, although its image was the same. Each has a secret of its own for the variable.
 func hasFailedElsewhere(s *store.Snapshot, service *api.Service, value *api.Secret) bool {
 	variableOf := func(secret *api.Secret) string {
 		return secret.GetSpec().GetAnnotations().GetLabels()[secretspec.VariableLabel]
@@ -82,12 +82,16 @@ func hasFailedElsewhere(s *store.Snapshot, service *api.Service, value *api.Secr
 		return false
 	}
 	for other := range s.ServicesOfStack(stackOf(service.GetSpec())) {
-		for _, r := range Of(s, other.GetId()) {
-			for _, ref := range r.Spec.GetTask().GetContainer().GetSecrets() {
-				isOfVariable := variableOf(s.Secret(s.IDByName(model.Secrets, ref.GetSecretName()))) == variableOf(value)
-				if r.stack == since && isOfVariable && HasFailedWith(s, other, ref.GetSecretId()) {
-					return true
-				}
+		revisions := Of(s, other.GetId())
+		at := slices.IndexFunc(revisions, func(r Revision) bool { return r.stack == since })
+		if at < 0 || at+1 == len(revisions) {
+			continue
+		}
+		now, before := revisions[at].Spec.GetTask().GetContainer(), revisions[at+1].Spec.GetTask().GetContainer()
+		for _, ref := range now.GetSecrets() {
+			isOfVariable := variableOf(s.Secret(s.IDByName(model.Secrets, ref.GetSecretName()))) == variableOf(value)
+			if isOfVariable && now.GetImage() == before.GetImage() && HasFailedWith(s, other, ref.GetSecretId()) {
+				return true
 			}
 		}
 	}

@@ -45,7 +45,11 @@ func TestExitStatus(t *testing.T) {
 		if c.exit.Reason().Has(reason.NodeFault) != (c.exit.Error == NodeRestarted || c.exit.Error == LeaseExpired) {
 			t.Errorf("%q has the reason %v", text, c.exit.Reason())
 		}
-		if read := reason.OfStatus(&api.TaskStatus{State: state, Err: text}); !slices.Equal(read.Codes, c.exit.Reason().Codes) {
+		if got := c.exit.Reason(); got.Has(reason.OutOfMemory) || strings.Contains(text, "out of memory") { // no text stands for these codes
+			if !got.Has(reason.OutOfMemory) || got.Has(reason.NodeOutOfMemory) != strings.Contains(text, "on the node") {
+				t.Errorf("%q has the reason %v", text, got)
+			}
+		} else if read := reason.OfStatus(&api.TaskStatus{State: state, Err: text}); !slices.Equal(read.Codes, got.Codes) {
 			t.Errorf("after an older manager has dropped the reason, %q is read as %v", text, read)
 		}
 	}
