@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -39,7 +40,7 @@ func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) 
 		return "", err
 	}
 	for _, d := range Summaries(tx.Snapshot(), stack) {
-		r.mark(d, id)
+		r.mark(tx.Snapshot(), d, id)
 		if err := PutSummary(tx, random, d); err != nil {
 			return "", err
 		}
@@ -61,16 +62,20 @@ func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) 
 }
 
 // mark notes in the summary of an earlier deployment that the rollback with an ID has undone it, or has restored it.
-func (r Rollback) mark(d *skepv1.DeploymentSummary, id string) {
+func (r Rollback) mark(s *store.Snapshot, d *skepv1.DeploymentSummary, id string) {
 	service := r.Target.GetService()
 	isUndone := slices.ContainsFunc(Revisions(d), func(n uint64) bool { return slices.Contains(r.Undone, n) })
 	switch {
 	case slices.Contains(Revisions(d), r.Restored):
-		if service == "" || service == d.GetUndoneService() {
+		undone := cmp.Or(d.GetUndoneService(), SummaryOf(s, d.GetStack(), d.GetUndoneBy()).GetRollback().GetService())
+		if service == "" || service == undone {
 			d.UndoneBy, d.UndoneService = "", ""
 		}
 	case isUndone && (d.GetUndoneBy() == "" || d.GetUndoneService() != ""):
 		d.UndoneBy, d.UndoneService = id, service
+		if len(Suspects(s, d)) == 0 { // no other service has its version
+			d.UndoneService = ""
+		}
 	}
 }
 
