@@ -1,9 +1,14 @@
 package gitsource
 
 import (
+	"maps"
+	"slices"
+	"time"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -74,4 +79,58 @@ func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
 			order.SkippedJobs = append(order.SkippedJobs, model.NameOf(service))
 		}
 	}
+}
+
+// FailedVariables are the stored variables of a stack that have not worked since a request to apply them has failed.
+type FailedVariables struct {
+	// Apply is the newest deployment that has failed for such a request.
+	Apply *skepv1.DeploymentSummary
+	// Names are sorted. Restorable are those of them that have a previous value.
+	Names, Restorable []string
+}
+
+// FailedVariablesOf returns the variables that have changed since the last deployment that worked, if applying them has
+// failed. A correction counts until it has worked, and a return to the previous value does not count.
+func FailedVariablesOf(s *store.Snapshot, stack string) (failed FailedVariables) {
+	stored := variables.Records().Get(s, stack)
+	if len(stored.GetChanges()) == 0 {
+		return failed
+	}
+	apply, worked := lastFailedApply(deployments.Summaries(s, stack))
+	if apply == nil {
+		return failed
+	}
+	isAfterApply := func(c *skepv1.VariableChange) bool { return c.GetAt().AsTime().After(apply.GetStarted().AsTime()) }
+	hasReturned := slices.ContainsFunc(slices.Collect(maps.Values(stored.GetChanges())), func(c *skepv1.VariableChange) bool {
+		return c.GetRollback() && isAfterApply(c)
+	})
+	failed.Apply = apply
+	for _, name := range slices.Sorted(maps.Keys(stored.GetChanges())) {
+		c := stored.GetChanges()[name]
+		isUnrelated := hasReturned && isAfterApply(c) // the failed value has been taken back, so this is no correction of it
+		if c.GetRollback() || isUnrelated || !c.GetAt().AsTime().After(worked) {
+			continue
+		}
+		failed.Names = append(failed.Names, name)
+		if stored.GetPrevious()[name] != nil {
+			failed.Restorable = append(failed.Restorable, name)
+		}
+	}
+	return failed
+}
+
+// lastFailedApply returns the newest deployment of new variables that has failed or was undone, and when the last one that
+// worked began. It returns nil if that is the newer of the two.
+func lastFailedApply(summaries []*skepv1.DeploymentSummary) (apply *skepv1.DeploymentSummary, worked time.Time) {
+	for _, d := range summaries {
+		isUndone := d.GetUndoneBy() != ""
+		if d.GetState() == deployments.Deployed && !isUndone && d.GetRollback() == nil { // a rollback reads no variable
+			return apply, d.GetStarted().AsTime()
+		}
+		hasFailed := deployments.IsFailure(d.GetState()) || d.GetState() == deployments.Held || isUndone
+		if apply == nil && hasFailed && d.GetAppliesVariables() {
+			apply = d
+		}
+	}
+	return apply, time.Time{}
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
@@ -37,6 +38,29 @@ func hasReturned(s *store.Snapshot, stack string, l *skepv1.LeftService) bool {
 		}
 	}
 	return false
+}
+
+// lacksOnlyLeft reports whether a stack differs from its last complete deployment only in that a user has removed services
+// that are not in the files.
+func lacksOnlyLeft(s *store.Snapshot, r *skepv1.GitRecord) bool {
+	var removed []string
+	for _, l := range r.GetLeft().GetServices() {
+		if list := history.Of(s, l.GetId()); len(list) > 0 && s.Service(l.GetId()) == nil {
+			removed = append(removed, list[0].Spec.GetAnnotations().GetName())
+		}
+	}
+	if len(removed) == 0 {
+		return false
+	}
+	stack := r.GetSource().GetStack()
+	list := history.OfStack(s, stack)
+	at := slices.IndexFunc(list, isCompleteDeployment)
+	if at < 0 {
+		return false
+	}
+	isRemoved := func(spec *api.ServiceSpec) bool { return slices.Contains(removed, spec.GetAnnotations().GetName()) }
+	list[at].Specs = slices.DeleteFunc(list[at].Specs, isRemoved)
+	return history.CurrentOfStack(s, stack, list[at:at+1]) == 0
 }
 
 // DismissLeft accepts the services that are not in the files now.

@@ -2,6 +2,7 @@ package gitsource
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -147,23 +148,23 @@ func servesSame(a, b history.StackRevision) bool {
 	return slices.EqualFunc(serving(a), serving(b), history.SameButRestart)
 }
 
-// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or "".
+// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or that a rollback has
+// restored. It is "" if there is none.
 func CurrentMessage(s *store.Snapshot, stack string) string {
-	var deployed, restored []history.StackRevision
-	for _, r := range history.OfStack(s, stack) {
-		if r.Message == history.RollbackMessage {
-			restored = append(restored, r)
-		} else if isCompleteDeployment(r) {
-			deployed = append(deployed, r)
-		}
-	}
+	all := history.OfStack(s, stack)
+	deployed := slices.DeleteFunc(slices.Clone(all), func(r history.StackRevision) bool { return !isCompleteDeployment(r) })
 	if at := history.CurrentOfStack(s, stack, deployed); at >= 0 {
 		return deployed[at].Message
 	}
-	if history.CurrentOfStack(s, stack, restored) >= 0 {
+	at := history.CurrentOfStack(s, stack, all)
+	if at < 0 || all[at].Message != history.RollbackMessage {
+		return ""
+	}
+	origin := all[history.OriginOf(all, at)]
+	if origin.IsRollback {
 		return earlier
 	}
-	return ""
+	return cmp.Or(origin.Message, fmt.Sprint("revision ", origin.Number))
 }
 
 // isChangedByHand reports whether a user has changed a service of a stack since the job last did so with success.

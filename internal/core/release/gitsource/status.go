@@ -59,6 +59,12 @@ func Verdict(status *skepv1.GitStatus) string {
 	}
 }
 
+// IsCanceled reports whether a user has canceled the deployment of the last commit that was tried.
+func IsCanceled(s *store.Snapshot, r *skepv1.GitRecord) bool {
+	d := deployments.SummaryOf(s, r.GetSource().GetStack(), r.GetStatus().GetSummaryId())
+	return r.GetStatus().GetError() != "" && d.GetState() == deployments.Stopped
+}
+
 // Blocked says which job or migration the newest commit waits for. It is "" if there is none.
 func Blocked(stack string, status *skepv1.GitStatus) string {
 	if status.GetBlockedBy() == "" {
@@ -147,7 +153,7 @@ func deployedText(s *store.Snapshot, r *skepv1.GitRecord, now running) string {
 	case now.commit.GetId() != status.GetDeployed().GetId():
 		text = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
 			ShortID(status.GetDeployed()), stack)
-	case current != status.GetDeployedMessage() && (current == "" || now.isMixed):
+	case current != status.GetDeployedMessage() && (current == "" || now.isMixed) && !lacksOnlyLeft(s, r):
 		text = "deployed, and changed by hand since"
 	}
 	switch {
