@@ -37,6 +37,7 @@ func Headlines() map[string]string {
 		FollowFailed:             "cannot follow the image tag",
 		SecretRotationUndone:     "a previous value of a secret is in use",
 		GitCommitFailed:          "a commit failed to deploy",
+		GitVariablesFailed:       "applying the variables failed",
 		GitCommitHeld:            "a commit is held",
 		GitCommitOverdue:         "a commit has waited too long",
 		GitUnreachable:           "cannot follow the branch",

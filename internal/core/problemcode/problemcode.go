@@ -54,11 +54,12 @@ const (
 
 // Area: git.
 const (
-	GitCommitFailed  = "git-commit-failed"
-	GitServiceLeft   = "git-service-left"
-	GitCommitHeld    = "git-commit-held"
-	GitCommitOverdue = "git-commit-overdue"
-	GitUnreachable   = "git-unreachable"
+	GitCommitFailed    = "git-commit-failed"
+	GitVariablesFailed = "git-variables-failed"
+	GitServiceLeft     = "git-service-left"
+	GitCommitHeld      = "git-commit-held"
+	GitCommitOverdue   = "git-commit-overdue"
+	GitUnreachable     = "git-unreachable"
 )
 
 // Area: placement and scaling.

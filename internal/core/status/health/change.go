@@ -82,8 +82,8 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	for suspect+1 < len(list) && !differ(suspect+1, suspect) {
 		suspect++
 	}
-	good := suspect + 1 // the last revision that ran before
-	for good < len(list) && list[good].Incomplete {
+	good := suspect + 1 // the last revision that worked before
+	for good < len(list) && (list[good].Incomplete || list[good].Unstable) {
 		good++
 	}
 	if good >= len(list) || !differ(good, 0) { // the service never ran, or is back at what did
@@ -207,13 +207,25 @@ func (v *service) appliedAt(r history.Revision) time.Time {
 	return later(timeOf(r.At), timeOf(v.rollout.GetReplaced()))
 }
 
-// failedBefore reports whether tasks of a service were already failing shortly before a time.
+// failedBefore reports whether tasks of a service were already failing shortly before a time. Those of a bad release do not
+// count: they say nothing about the release that follows it.
 func (e *evaluation) failedBefore(v *service, at time.Time) bool {
 	for t := range e.State.TasksByService(v.GetId()) {
 		ago := at.Sub(model.StatusTime(t))
-		if (workload.Crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 && ago < shortLived+delayBefore(t) {
+		isFailure := workload.Crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED
+		if isFailure && ago > 0 && ago < shortLived+delayBefore(t) && !e.isOfBadRelease(t) {
 			return true
 		}
 	}
 	return false
+}
+
+// isOfBadRelease reports whether a task was created under a revision that has failed, was unstable, or was rolled back.
+func (e *evaluation) isOfBadRelease(t *api.Task) bool {
+	var list []history.StackRevision
+	for _, r := range history.Of(e.State, t.GetServiceId()) {
+		list = append(list, r.AsStack())
+	}
+	at := slices.IndexFunc(list, func(r history.StackRevision) bool { return !timeOf(r.At).After(created(t)) })
+	return at >= 0 && !history.IsAdvisable(list, at)
 }

@@ -18,6 +18,11 @@ import (
 // deploy changes the service as the user ci, and records the revision.
 func (w *world) deploy(second int, edit func(*api.ServiceSpec)) {
 	w.Helper()
+	w.deployAs(second, history.Author{Who: "ci"}, edit)
+}
+
+func (w *world) deployAs(second int, by history.Author, edit func(*api.ServiceSpec)) {
+	w.Helper()
 	v := model.Clone(w.state.Service("s"))
 	record := rollout.Of(w.state, v)
 	v.PreviousSpec, v.SpecVersion = model.Clone(v.GetSpec()), orch.NextSpecVersion(v)
@@ -28,7 +33,7 @@ func (w *world) deploy(second int, edit func(*api.ServiceSpec)) {
 	}
 	tx := store.Begin(w.state, w.state.Index()+1, at(second))
 	for _, err := range []error{
-		rollout.Save(tx, v, record), tx.Update(v), history.Record(tx, history.Author{Who: "ci"}),
+		rollout.Save(tx, v, record), tx.Update(v), history.Record(tx, by),
 	} {
 		if err != nil {
 			w.Fatal(err)

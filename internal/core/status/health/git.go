@@ -35,13 +35,41 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			continue
 		case status.GetState() == skepv1.GitStatus_WAITING:
 			p.Code, p.Text = problemcode.GitCommitOverdue, e.commitText(r)
+		case gitsource.IsCanceled(e.State, r) && deployments.RunningJob(e.State, stack) == "":
+			continue
 		case status.GetError() != "":
 			p.Code, p.Text = problemcode.GitCommitFailed, e.commitText(r)
+			if gitsource.IsCanceled(e.State, r) {
+				p.Headline = "a job of a canceled deployment still runs"
+			}
 			if d := deployments.SummaryOf(e.State, stack, status.GetSummaryId()); d != nil {
 				p.Command = "skep deployments " + stack + " " + deployments.ShortID(d)
 			}
 		default:
 			continue
+		}
+		list = append(list, p)
+	}
+	return list
+}
+
+// variableProblems reports the stacks whose next commit would be deployed with variables that have failed.
+func variableProblems(e *evaluation) (list []*skepv1.Problem) {
+	for _, r := range e.gitRecords() {
+		stack := r.GetSource().GetStack()
+		failed := gitsource.FailedVariablesOf(e.State, stack)
+		if len(failed.Names) == 0 {
+			continue
+		}
+		p := &skepv1.Problem{
+			Code: problemcode.GitVariablesFailed, Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)}, Stack: stack,
+			DeploymentId: failed.Apply.GetId(), Since: failed.Apply.GetEnded(), Command: "skep env ls " + stack,
+		}
+		p.Text = fmt.Sprintf("stack %s: applying the variables failed: the next commit would use the stored %s of %s, with which "+
+			"no deployment has succeeded. Apply a correction", stack, pick(len(failed.Names), "value", "values"), FewOf(failed.Names))
+		if len(failed.Restorable) > 0 {
+			p.Command = "skep env rollback " + stack + " " + strings.Join(failed.Restorable, " ")
+			p.Text += orRun(p.GetCommand())
 		}
 		list = append(list, p)
 	}

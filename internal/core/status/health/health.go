@@ -79,7 +79,7 @@ func sources() []source {
 		reportOnly(clusterVolumeProblems),
 		transferProblems,
 		reportOnly(backupProblems, wrongPathProblems),
-		reportOnly(standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
+		reportOnly(standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, variableProblems, claimProblems),
 		staleDirectoryProblems, dockerWriterProblems, regressionProblems, leftServiceProblems, migrationProblems,
 	}
 }

@@ -393,6 +393,7 @@ func (w *world) fail(second int, taskID string, rollBack bool) {
 	v := model.Clone(w.state.Service("s"))
 	record := rollout.Of(w.state, v)
 	cause := &skepv1.RolloutCause{TaskId: taskID, Error: model.EndOf(w.state.Task(taskID)), At: timestamppb.New(at(second))}
+	cause.NodeOutOfMemory = reason.OfTask(w.state.Task(taskID)).Has(reason.NodeOutOfMemory)
 	rollout.NoteFailure(rollout.Current(record), cause)
 	if rollout.PauseForFailure(rollout.Current(record)); rollBack {
 		v.GetSpec().GetTask().GetContainer().Image, v.SpecVersion = "web:1", &api.Version{Index: 1000}

@@ -44,7 +44,7 @@ func (w *world) kill(second int, x lifecycle.Exit, survives bool) {
 		w.set(second, "t1", shutdown, shutdown, "")
 		w.report(second, "n1", &skepv1.NodeReport{Tasks: []*skepv1.TaskFault{{
 			TaskId: w.add(second, 1, "n1", running, running), Kind: skepv1.TaskFault_KIND_OUT_OF_MEMORY, Since: timestamppb.New(at(second)),
-			Detail: lifecycle.OutOfMemory(x.MemoryLimit, x.NodeOutOfMemory), MemoryHolders: x.MemoryHolders,
+			Detail: lifecycle.OutOfMemory(x.MemoryLimit, x.NodeOutOfMemory), MemoryHolders: x.MemoryHolders, NodeOutOfMemory: x.NodeOutOfMemory,
 		}}})
 		return
 	}
@@ -63,7 +63,11 @@ func TestPauseByNodeOutOfMemoryAdvisesNoRollback(t *testing.T) {
 	w.add(1, 1, "n1", running, running)
 	w.update(100, "web:2", api.UpdateStatus_UPDATING)
 	id := w.add(101, 1, "n1", running, starting)
-	w.set(102, id, shutdown, failed, "task: non-zero exit (137): "+lifecycle.OutOfMemory(0, true))
+	w.set(102, id, shutdown, failed, "")
+	x, task := lifecycle.Exit{Code: 137, OOMKilled: true, NodeOutOfMemory: true}, model.Clone(w.state.Task(id))
+	_, end := x.Status()
+	reason.SetError(task.GetStatus(), end, x.Reason())
+	w.put(102, task)
 	w.fail(102, id, false)
 	text := strings.Join(evaluate(t, w.input(160), at(160)).GetProblems(), "\n")
 	if !strings.Contains(text, "free memory on the node, then run `skep resume web`") || strings.Contains(text, "rollback") {
@@ -79,7 +83,7 @@ func TestKillsAreNotedForADay(t *testing.T) {
 	for _, second := range []int{100, 4000} {
 		err = errors.Join(err, timeline.Append(tx, rand.Reader, []timeline.Entry{{Index: 1000, Event: &skepv1.Event{
 			Type: "task-failed", Level: timeline.Error, Service: "web", Count: 2, Time: timestamppb.New(at(second)),
-			Text: "Task of web failed: " + lifecycle.OutOfMemory(1<<20, false),
+			Text: "Task of web failed: " + lifecycle.OutOfMemory(1<<20, false), Shortage: &skepv1.MemoryShortage{Limit: 1 << 20},
 		}}}, 0, "n1"))
 	}
 	if err != nil {

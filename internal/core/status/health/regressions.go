@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 )
 
 // This file finds what begins to fail soon after a successful deployment, and reports it once the leader has stored it.
@@ -47,7 +48,7 @@ func Regression(in Input, d *skepv1.DeploymentSummary, now time.Time) *skepv1.Re
 func (e *evaluation) crashSince(d *skepv1.DeploymentSummary, suspects []history.Change) (found *skepv1.Regression) {
 	for _, c := range suspects {
 		v := e.service(c.Service)
-		if c.IsNew || !e.workedBefore(v, timeOf(d.GetStarted())) {
+		if c.IsNew || e.failedBefore(v, timeOf(d.GetStarted())) {
 			continue
 		}
 		// The verdict has judged the crashes during the rollout.
@@ -59,8 +60,7 @@ func (e *evaluation) crashSince(d *skepv1.DeploymentSummary, suspects []history.
 				continue
 			}
 			if found == nil {
-				text := fmt.Sprintf("service %s has crashed: %.*s", c.Name, maxRegressionText, printable.Line(e.endOf(t)))
-				found = &skepv1.Regression{Text: text}
+				found = &skepv1.Regression{Text: crashText(c.Name, fmt.Sprintf("%.*s", maxRegressionText, printable.Line(e.endOf(t))))}
 			}
 			found.FirstAt, found.LastAt = stamp(model.Earlier(timeOf(found.GetFirstAt()), at)), stamp(later(timeOf(found.GetLastAt()), at))
 			if !slices.Contains(found.GetServices(), c.Name) && len(found.GetServices()) < MaxNamed {
@@ -71,12 +71,7 @@ func (e *evaluation) crashSince(d *skepv1.DeploymentSummary, suspects []history.
 	return found
 }
 
-// workedBefore reports whether a service was healthy when a deployment began.
-func (e *evaluation) workedBefore(v *service, began time.Time) bool {
-	list := history.Of(e.State, v.GetId())
-	before := slices.IndexFunc(list, func(r history.Revision) bool { return timeOf(r.At).Before(began) })
-	return before >= 0 && !list[before].Incomplete && !e.failedBefore(v, began)
-}
+func crashText(service, end string) string { return "service " + service + " has crashed: " + end }
 
 // routeFailureSince returns a route of the stack that has begun to fail since a deployment, or nil. Its service may be a
 // proxy that the deployment has not changed.
@@ -85,7 +80,7 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 		for _, f := range e.failingRoutes(v.record) {
 			since := timeOf(f.GetSince())
 			isOfRelease := since.After(timeOf(d.GetStarted())) && !e.isDeployedAgainBy(d, since)
-			if isOfRelease && e.lasted(since, Grace) && !e.siblingWasDown(v, since) && !e.nodeHasFailed(since) {
+			if isOfRelease && e.lasted(since, Grace) && !e.siblingWasDown(v, since) && !e.nodeHasFailed(since) && !e.routeFailedBefore(v, d) {
 				return &skepv1.Regression{
 					Services: []string{v.GetName()}, OfRoute: true, Text: e.failingText(f), FirstAt: f.GetSince(), LastAt: stamp(e.now),
 				}
@@ -93,6 +88,12 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 		}
 	}
 	return nil
+}
+
+// routeFailedBefore reports whether a route of a service was failing when a deployment began. It asks the timeline, because
+// an observation begins again with each leader, and with each task that has had no request yet.
+func (e *evaluation) routeFailedBefore(v *service, d *skepv1.DeploymentSummary) bool {
+	return timeline.HadProblem(e.State, v.GetName(), problemcode.RouteFailing, timeOf(d.GetStarted()))
 }
 
 // nodeHasFailed reports whether a node has ended a task of the services around a time, or is not ready while it has one.
@@ -139,9 +140,27 @@ func (e *evaluation) regressionProblem(d *skepv1.DeploymentSummary) *skepv1.Prob
 		Code: problemcode.ReleaseUnstable, Severity: Impaired, Kind: OfServices, Names: r.GetServices(), Since: r.GetFirstAt(),
 		Subject: "stack " + stack, Stack: stack, DeploymentId: d.GetId(), Command: "skep deployments " + stack + " " + deployments.ShortID(d),
 	}
-	p.Text = fmt.Sprintf("stack %s: %s. Likely cause: %s. Deploy a fix", stack, r.GetText(), deployments.Credit(d))
+	cause := deployments.Credit(d)
+	if deployments.Title(d) == "" {
+		cause = fmt.Sprintf("the deployment of revision %d, by %s", d.GetRevision(), deployments.By(d))
+	}
+	p.Text = fmt.Sprintf("stack %s: %s. Likely cause: %s. Deploy a fix", stack, e.regressionText(r), cause)
 	if command := rollback.AdviseAfterRegression(e.State, d).Command(); command != "" {
 		p.Text, p.Command = p.GetText()+orRun(command), command
 	}
 	return p
+}
+
+// regressionText says what fails. The stored text quotes no output, so it prefers the last crash that the task history has.
+func (e *evaluation) regressionText(r *skepv1.Regression) string {
+	if e.OmitOutput || r.GetOfRoute() || len(r.GetServices()) == 0 {
+		return r.GetText()
+	}
+	name, text, last := r.GetServices()[0], r.GetText(), timeOf(r.GetFirstAt())
+	for t := range e.State.TasksByService(e.State.IDByName(model.Services, name)) {
+		if at := model.StatusTime(t); workload.Crashed(t) && !at.Before(last) && !e.nodeExplains(t) {
+			text, last = crashText(name, e.endOf(t)), at
+		}
+	}
+	return text
 }

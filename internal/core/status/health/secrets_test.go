@@ -58,7 +58,7 @@ func (w *world) changeVariables(req *skepv1.SetVariablesRequest) {
 	w.Helper()
 	req.Stack = "shop"
 	w.write(func(tx *store.Tx) error {
-		v, _, err := variables.Change(variables.Records().Get(w.state, "shop"), req, nil)
+		v, _, err := variables.Change(variables.Records().Get(w.state, "shop"), req, nil, variables.Usage{})
 		if err != nil {
 			return err
 		}

@@ -157,6 +157,11 @@ func (e *evaluation) freesAddress(v *service, network string) bool {
 	return false
 }
 
+// isPausedByNode reports whether the update of a service has failed because of a node, and not because of its release.
+func (e *evaluation) isPausedByNode(v *service) bool {
+	return workload.RejectedByNode(e.State.Task(v.cause().GetTaskId())) || v.cause().GetNodeOutOfMemory()
+}
+
 // updateProblems reports the updates that are paused or blocked.
 func updateProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
@@ -172,8 +177,7 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
 			advice := v.update.advice
-			byNode := workload.RejectedByNode(e.State.Task(v.cause().GetTaskId())) || v.cause().GetNodeOutOfMemory()
-			if step := e.rotationAdvice(v); step != "" && !byNode {
+			if step := e.rotationAdvice(v); step != "" && !e.isPausedByNode(v) {
 				advice = step
 			}
 			if v.failedUpdate() && e.siblingExplains(v, &skepv1.Problem{Code: code, Since: stamp(v.update.since)}) {
@@ -188,7 +192,11 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 			if len(names) == 1 {
 				text = strings.ReplaceAll(text, " SERVICE`", " "+names[0]+"`")
 			}
-			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
+			p := &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
+			if v := e.serviceNamed(names[0]); v.failedUpdate() && !e.isPausedByNode(v) {
+				p.Headline = "the new version fails"
+			}
+			return p
 		})...)
 	}
 	return list

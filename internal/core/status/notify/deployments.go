@@ -86,6 +86,48 @@ func asRegression(s *store.Snapshot, f Finding, p *skepv1.Problem) Finding {
 	return f
 }
 
+// rolledBackBefore returns the deployment whose automatic rollback an outage follows, or nil. Until its verdict, the
+// rollback may still end the outage.
+func rolledBackBefore(s *store.Snapshot, p *skepv1.Problem) *skepv1.DeploymentSummary {
+	if !isOutage(p) || p.GetKind() != "service" {
+		return nil
+	}
+	since := p.GetSince().AsTime()
+	for _, name := range p.GetNames() {
+		service := s.Service(s.IDByName(model.Services, name))
+		summaries := deployments.Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations()))
+		for _, d := range summaries {
+			isRolledBack := len(d.GetRolledBack()) > 0 && !deployments.IsOpen(d)
+			isSoon := !since.Before(d.GetStarted().AsTime()) && since.Before(d.GetEnded().AsTime().Add(deployments.WatchPeriod))
+			if isRolledBack && isSoon && deployments.IsLastChange(summaries, d) {
+				return d
+			}
+		}
+	}
+	return nil
+}
+
+func isOutage(p *skepv1.Problem) bool { return p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN }
+
+// asOutageAfter makes the finding of an outage urgent, and links it to the deployment that was rolled back.
+func asOutageAfter(s *store.Snapshot, f Finding, d *skepv1.DeploymentSummary) Finding {
+	cause := truncate(". It follows the automatic rollback of "+deployments.Credit(d), maxText/2)
+	f.Text, f.Urgent, f.URL = truncate(f.Text, maxText-len(cause))+cause, true, pageOf(s, d.GetStack(), d.GetId())
+	return f
+}
+
+// absorbedOutages returns the consequences of failed deployments that are news all the same: see rolledBackBefore.
+func absorbedOutages(s *store.Snapshot, problems []*skepv1.Problem) (list []*skepv1.Problem) {
+	for _, p := range problems {
+		for _, c := range p.GetConsequences() {
+			if isAboutDeployment(p.GetCode()) && rolledBackBefore(s, c) != nil {
+				list = append(list, c)
+			}
+		}
+	}
+	return list
+}
+
 // isNews reports whether a verdict is announced. A user at a terminal has seen why a deployment has not begun.
 func isNews(d *skepv1.DeploymentSummary) bool {
 	switch state := d.GetState(); {
@@ -118,9 +160,10 @@ func isAboutDeployment(code string) bool {
 	return code == problemcode.GitCommitFailed || code == problemcode.GitCommitHeld || code == problemcode.DeploymentFailed
 }
 
-// repeatsVerdict reports whether a problem says no more than the verdict of a deployment has.
+// repeatsVerdict reports whether a problem says no more than the verdict of a deployment, and absorbedOutages.
 func repeatsVerdict(s *store.Snapshot, p *skepv1.Problem) bool {
-	if !isAboutDeployment(p.GetCode()) || p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
+	isOtherOutage := func(c *skepv1.Problem) bool { return isOutage(c) && rolledBackBefore(s, c) == nil }
+	if !isAboutDeployment(p.GetCode()) || slices.ContainsFunc(p.GetConsequences(), isOtherOutage) {
 		return false
 	}
 	isUnannounced := func(name string) bool {

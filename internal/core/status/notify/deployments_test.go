@@ -2,10 +2,14 @@ package notify_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -27,7 +31,7 @@ func TestVerdictsAreAnnouncedOnce(t *testing.T) {
 		t.Helper()
 		s, err := state.Update(t.Context(), func(tx *store.Tx) error {
 			if d.State = next; !deployments.IsOpen(d) {
-				deployments.End(tx, d, next, "output of the build")
+				deployments.End(tx, d, next, "output of the build", nil)
 			}
 			settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "admin.example"}}
 			if err := routes.Settings().Put(tx, rand.Reader, settings); err != nil {
@@ -87,5 +91,52 @@ func TestConsequenceIsNotResolved(t *testing.T) {
 	}
 	if strings.Join(got, ", ") != "problem update-paused, problem deployment-failed" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestOutageAfterRollback(t *testing.T) {
+	now := time.Now()
+	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(-d)) }
+	outage := &skepv1.Problem{
+		Code: problemcode.RouteFailing, Kind: "service", Names: []string{"shop_web"}, Severity: skepv1.Severity_SEVERITY_DOWN,
+		Text: "it mostly fails", Since: ago(time.Second),
+	}
+	failed := &skepv1.Problem{
+		Code: problemcode.DeploymentFailed, Kind: "swarm", Names: []string{"shop"}, Severity: outage.GetSeverity(), Text: "failed",
+		Consequences: []*skepv1.Problem{outage},
+	}
+	for name, c := range map[string]struct {
+		problem  *skepv1.Problem
+		state    deployments.State
+		age      time.Duration
+		isUrgent bool
+	}{
+		"alone":               {outage, deployments.RolledBack, time.Minute, true},
+		"as a consequence":    {failed, deployments.Failed, time.Minute, true},
+		"during the rollback": {outage, deployments.Deploying, time.Minute, false},
+		"an hour later":       {outage, deployments.RolledBack, time.Hour, false},
+	} {
+		web := &api.Service{Id: "web", Spec: fixture.ShopService("shop_web", "app:1", 1)}
+		s, err := fixture.NewState(t, web).Update(t.Context(), func(tx *store.Tx) error {
+			settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "admin.example"}}
+			return errors.Join(routes.Settings().Put(tx, rand.Reader, settings), deployments.PutSummary(tx, rand.Reader, &skepv1.DeploymentSummary{
+				Stack: "shop", Id: "d1", State: c.state, Revision: 2, RolledBack: []string{"shop_web"}, Started: ago(2 * c.age), Ended: ago(c.age),
+			}))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		target := &skepv1.NotifyTarget{Name: "ops", Deployments: new(true)}
+		view := notify.View{Record: notify.NewRecord(target, nil), Findings: notify.Findings(s, target, []*skepv1.Problem{c.problem})}
+		view.NewID = rand.Text
+		plan := notify.Decide(view, now)
+		got := notify.Summary(target, append(plan.Record.GetQueue(), nil)[0])
+		if strings.Contains(got, "https://admin.example/skep/v1/ui/deployment?id=d1&name=shop") != c.isUrgent {
+			t.Errorf("%s: the message at once is %q", name, got)
+		}
+		view.Record, view.Since = plan.Record, plan.Since
+		if queue := notify.Decide(view, now.Add(2*notify.Delay)).Record.GetQueue(); len(queue) != 1 {
+			t.Errorf("%s: the messages are %v", name, queue)
+		}
 	}
 }

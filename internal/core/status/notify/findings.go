@@ -50,7 +50,7 @@ type Finding struct {
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
 // stacks, both must be limited to these. The problems must not quote the output of containers.
 func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1.Problem) []Finding {
-	list := absorbed(problems)
+	list, outages := absorbed(problems), absorbedOutages(s, problems)
 	if target.GetDeployments() {
 		problems = slices.DeleteFunc(slices.Clone(problems), func(p *skepv1.Problem) bool { return repeatsVerdict(s, p) })
 	}
@@ -61,7 +61,7 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 		}
 		problems = slices.DeleteFunc(own, func(p *skepv1.Problem) bool { return p.GetKind() != "service" || len(p.GetNames()) == 0 })
 	}
-	for _, p := range problems {
+	for _, p := range slices.Concat(outages, problems) {
 		if p.GetCode() == problemcode.NotifyFailing && slices.Contains(p.GetNames(), target.GetName()) {
 			continue // it would arrive when it is no longer true
 		}
@@ -86,6 +86,8 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 		}
 		if p.GetCode() == problemcode.ReleaseUnstable {
 			f = asRegression(s, f, p)
+		} else if d := rolledBackBefore(s, p); d != nil {
+			f = asOutageAfter(s, f, d)
 		}
 		list = append(list, f)
 	}

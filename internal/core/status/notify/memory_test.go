@@ -34,6 +34,7 @@ func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 		tx := store.Begin(store.Empty(), 1, now)
 		kill := timeline.Entry{Index: 1000, Event: &skepv1.Event{
 			Type: "task-failed", Service: c.service, Count: 1, Time: timestamppb.New(now), Text: lifecycle.OutOfMemory(1<<20, c.ofNode),
+			Shortage: &skepv1.MemoryShortage{Limit: 1 << 20, OfNode: c.ofNode},
 		}}
 		if err := errors.Join(timeline.Append(tx, rand.Reader, []timeline.Entry{kill}, 1, "n1")); err != nil {
 			t.Fatal(err)

@@ -61,6 +61,17 @@ func OpenProblems(s *store.Snapshot) *Problems {
 	return p
 }
 
+// HadProblem reports whether a service had a problem with a code at a time, according to the timeline.
+func HadProblem(s *store.Snapshot, service, code string, at time.Time) bool {
+	key := problemcode.Key(&skepv1.Problem{Code: code}, service)
+	for _, e := range List(s, Query{Service: service}) {
+		if e.GetProblem() == key && !e.GetTime().AsTime().After(at) {
+			return e.GetType() == problemBegan
+		}
+	}
+	return false
+}
+
 // Any reports whether a problem is open.
 func (p *Problems) Any() bool { return len(p.open) > 0 }
 
