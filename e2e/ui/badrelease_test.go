@@ -70,7 +70,7 @@ func TestBadReleases(t *testing.T) {
 	b.apply(t)
 	b.shows(t, deploymentTime, "The deployment was canceled")
 	b.hasMain(t, "View the stack")
-	b.choose(t, "View the stack", "failed")
+	b.choose(t, "View the stack", "was canceled")
 	if out := g.Sh(t, "skep git ls staging"); strings.Contains(out, "tried again") {
 		t.Errorf("the canceled commit is tried again:\n%s", out)
 	}

@@ -138,8 +138,8 @@ type plan struct {
 	Command string
 	// Warning says what the user may regret. It makes the action look destructive.
 	Warning string
-	// Consent is a checkbox below the warning, for a plan that has no Apply until the user has selected it.
-	Consent *consent
+	// Consents are checkboxes below the warning. The plan cannot be applied until the user has selected all of them.
+	Consents []consent
 	// Seen is a fingerprint of the state that the plan is valid for.
 	Seen string
 	// Back is the page to return to.
@@ -154,12 +154,25 @@ type plan struct {
 }
 
 // The fields that a form has from its last plan or submission, and that the next one does not inherit.
-const seenField, consentField, buttonField = "seen", "consent", "button"
+const seenField, consentField, acceptField, buttonField = "seen", "consent", "accept", "button"
 
-// consent is the user's agreement to a plan. The form has Subject as its consentField once that is Given.
+// consent is the user's agreement to a plan. The form has Subject in the field Name once that is Given.
 type consent struct {
-	Label, Subject string
-	Given          bool
+	Name, Label, Subject string
+	Given                bool
+}
+
+// askConsent adds a checkbox that the user must select. flag is its equivalent in a command.
+func (p *plan) askConsent(form url.Values, c consent, flag string) {
+	c.Given = form.Get(c.Name) == c.Subject
+	p.Consents = append(p.Consents, c)
+	if p.Command != "" {
+		p.Command += " " + flag
+	}
+}
+
+func (p *plan) lacksConsent() bool {
+	return slices.ContainsFunc(p.Consents, func(c consent) bool { return !c.Given })
 }
 
 // planButton is a further button of a plan. It posts the form to Action, "plan" or "apply", with Value as its
@@ -257,6 +270,9 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 			err := model.Errorf(model.Conflict, "Nothing was changed: the swarm has changed since you saw the plan. Review the current plan below.")
 			return u.answer(w, r, a, form, p, err, "")
 		}
+		if p.lacksConsent() {
+			return u.answer(w, r, a, form, p, model.Errorf(model.Conflict, "Nothing was changed: the plan needs your consent below."), "")
+		}
 		text, err := p.Apply(r.Context())
 		u.cache.expire(r)
 		if outdated(err) && attempt < attempts {
@@ -311,12 +327,15 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 	if text != "" {
 		data.Text, data.Apply, data.Buttons = text, nil, nil
 	}
+	if data.lacksConsent() {
+		data.Apply = nil
+	}
 	if failed != nil {
 		data.Error = plain(failed)
 	}
 	for _, key := range slices.Sorted(maps.Keys(form)) {
 		isField := slices.ContainsFunc(slices.Concat(data.Fields, data.Choices), func(f field) bool { return f.Name == key })
-		if !isField && !slices.Contains([]string{seenField, consentField, buttonField}, key) {
+		if !isField && !slices.Contains([]string{seenField, consentField, acceptField, buttonField}, key) {
 			data.Hidden = append(data.Hidden, pair{key, form.Get(key)})
 		}
 	}

@@ -3,6 +3,7 @@ package ui
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -66,6 +68,11 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	loaded, err := c.loadCompose(ctx, file, "", uploads)
 	if err != nil && name != "" { // a given name would override the file's, so it is only the fallback
 		loaded, err = c.loadCompose(ctx, file, name, uploads)
+	} else if err != nil {
+		if _, withName := c.loadCompose(ctx, file, "unnamed", uploads); withName == nil {
+			p.Lines = []planfmt.Line{{Text: "The file does not name its stack. The plan appears here as soon as you enter a name above."}}
+			return p, nil
+		}
 	}
 	if err != nil {
 		return p, model.Wrap(model.Invalid, err, "read the file")
@@ -75,14 +82,16 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		p.Command += " --prune"
 	}
 	o := deploy.Options{Prune: prune.checked(), SkipBackup: fileBacksUpFirst(loaded) && p.offerSkipBackup(form)}
-	if err := c.planStack(ctx, p, loaded, uploads, o); err != nil {
+	if err := c.planStack(ctx, p, form, loaded, uploads, o); err != nil {
 		return p, err
 	}
 	return p, c.guardBranch(ctx, p, loaded.Name, form)
 }
 
 // planStack completes the plan that deploys a loaded stack.
-func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options) (err error) {
+func (c *caller) planStack(
+	ctx context.Context, p *plan, form url.Values, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options,
+) (err error) {
 	defer func() { err = loaded.Mask.Error(err) }()
 	var log strings.Builder
 	o.NoBuild, o.Out, o.Err = true, &log, &log
@@ -115,6 +124,7 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 	if answer.GetSupersedes() && !planfmt.Refused(answer) {
 		p.Apply, notes = apply, append(notes, "this replaces the unfinished deployment of "+stack)
 	}
+	p.askToAccept(form, answer, d.Warnings())
 	if len(p.Lines) == 0 && len(notes) > 0 && p.Apply == nil {
 		p.Lines = []planfmt.Line{{Text: "Nothing would change."}}
 	}
@@ -125,6 +135,25 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 		p.Lines = append(p.Lines, planfmt.Line{Text: "read with " + strings.Join(slices.Sorted(maps.Keys(uploads)), ", ")})
 	}
 	return nil
+}
+
+// askToAccept makes a deployment depend on the user's consent to the changes that need it. The consent holds only for the
+// texts that the user has seen.
+func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []warning.Warning) {
+	var texts []string
+	for _, c := range answer.GetConsents() {
+		texts = append(texts, capitalized(c.GetText()))
+	}
+	for _, w := range warning.Filter(ofFiles, warning.Warning.HidesData) {
+		texts = append(texts, capitalized(w.Message()))
+	}
+	if len(texts) == 0 || p.Apply == nil {
+		return
+	}
+	all := strings.Join(texts, "\n\n")
+	p.Warning = strings.TrimSpace(p.Warning + "\n\n" + all)
+	subject := fmt.Sprintf("%x", sha256.Sum256([]byte(all)))
+	p.askConsent(form, consent{Name: acceptField, Label: "Accept these changes", Subject: subject}, "--accept")
 }
 
 // dependencyNotes describes which services wait for others.

@@ -187,6 +187,9 @@ func (s situation) deploymentSummary(d *skepv1.DeploymentSummary) summary {
 	head.Facts.add("Revision", revisionNumber(d))
 	addBackupFacts(&head, d)
 	others := s.cancelButtons(d)
+	if _, isRepairable := s.nextStep(); !isRepairable {
+		others = append(s.undoButtons(d), others...)
+	}
 	switch isLastCommit := s.git.GetStatus().GetSummaryId() == d.GetId(); {
 	case s.git.GetPaused(), isLastCommit && s.git.GetStatus().GetError() != "" && !deployments.IsOpen(d):
 		others = append(others, s.gitButtons()...)

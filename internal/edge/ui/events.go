@@ -24,6 +24,9 @@ type event struct {
 }
 
 func eventState(e *skepv1.Event) State {
+	if e.GetType() == "problem-ended" { // it has the level of its beginning
+		return OK
+	}
 	switch e.GetLevel() {
 	case "error":
 		return Down

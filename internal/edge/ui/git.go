@@ -58,6 +58,8 @@ func (v *view) gitState(info *skepv1.GitInfo) cell {
 		return failure != "" && strings.Contains(state, gitsource.Cause(failure)) && deployments.SummaryOf(v.s, stack, id) != nil
 	}
 	switch apply := status.GetApply(); {
+	case quotes(status.GetError(), status.GetSummaryId()) && gitsource.IsCanceled(v.s, gitsource.Records().Get(v.s, stack)):
+		return cell{link("Commit "+gitsource.ShortID(status.GetAttempted())+" was canceled", deploymentAddress(stack, status.GetSummaryId()))}
 	case quotes(status.GetError(), status.GetSummaryId()):
 		return cell{link(capitalized(gitsource.Verdict(status)), deploymentAddress(stack, status.GetSummaryId()))}
 	case quotes(apply.GetError(), apply.GetSummaryId()):
@@ -68,14 +70,15 @@ func (v *view) gitState(info *skepv1.GitInfo) cell {
 
 // gitBadges returns the state of a stack's newest commit, unless that runs.
 func (v *view) gitBadges(stack string) []span {
-	switch status := gitsource.Records().Get(v.s, stack).GetStatus(); {
+	r := gitsource.Records().Get(v.s, stack)
+	switch status := r.GetStatus(); {
 	case status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return []span{badge(Changing, "Deploying")}
 	case status.GetState() == skepv1.GitStatus_WAITING, status.GetBlockedBy() != "":
 		return []span{badge(Changing, "Commit waiting")}
 	case status.GetState() == skepv1.GitStatus_HELD:
 		return []span{badge(Warning, "Commit held")}
-	case status.GetError() != "":
+	case status.GetError() != "" && !gitsource.IsCanceled(v.s, r):
 		return []span{badge(Warning, "Commit failed")}
 	}
 	return nil
@@ -140,27 +143,6 @@ func (v *view) checkNotice(stack string) []notice {
 		return nil
 	}
 	return []notice{{State: Changing, Title: "Checking the branch", Lines: []cell{{text("A deployment appears here when it starts.")}}}}
-}
-
-// deploymentButtons returns the link to the deployment that a problem is about, and the next step for its stack.
-func (v *view) deploymentButtons(p *skepv1.Problem) (list toolbar) {
-	if p.GetCode() == problemcode.GitServiceLeft {
-		return v.leftButtons(p)
-	}
-	stack, id := v.deploymentOf(p)
-	if stack == "" {
-		return nil
-	}
-	if deployments.SummaryOf(v.s, stack, id) != nil && !v.isPageOf(id) {
-		list = toolbar{linkButton("View deployment", deploymentAddress(stack, id))}
-	}
-	if step, exists := v.situationOf(stack).nextStep(); exists {
-		if step.Button != nil { // a link has no ID to make unique
-			step = step.as(step.Button.Label, p.GetCode())
-		}
-		list = append(list, step)
-	}
-	return list
 }
 
 // deploymentOf returns the stack whose deployments a problem is about, and the ID of the summary. Each may be "".

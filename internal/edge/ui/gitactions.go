@@ -141,6 +141,10 @@ func (c *caller) planGitAction(
 		return p, cmp.Or(err, errNoBranch(stack))
 	}
 	p.Notes, p.Command = []cell{{text(capitalized(gitsource.Follows(info.GetSource())) + ".")}}, "skep git "+verb+" "+stack
+	if head := info.GetStatus().GetHead(); head != nil && action == skepv1.ControlGitRequest_RESUME {
+		p.Notes = append(p.Notes, cell{text("Newest commit at the last check: "), strong(gitsource.Message(head)),
+			text(". The branch is not checked while it is paused, so it may have a newer one.")})
+	}
 	if info.GetPaused() != (action == skepv1.ControlGitRequest_PAUSE) {
 		p.Lines, p.Apply = []planfmt.Line{step}, c.setGit(&skepv1.ControlGitRequest{Stack: stack, Action: action})
 	}
@@ -221,12 +225,6 @@ func (c *caller) guardBranch(ctx context.Context, p *plan, stack string, form ur
 		p.Warning += " " + gitsource.ProtectAdvice(stack) + "."
 		return nil
 	}
-	p.Consent = &consent{Label: "Deploy by hand anyway", Subject: stack, Given: form.Get(consentField) == stack}
-	if p.Command != "" {
-		p.Command += " --override-git"
-	}
-	if !p.Consent.Given {
-		p.Apply = nil
-	}
+	p.askConsent(form, consent{Name: consentField, Label: "Deploy by hand anyway", Subject: stack}, "--override-git")
 	return nil
 }

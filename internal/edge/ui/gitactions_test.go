@@ -79,7 +79,7 @@ func TestRetry(t *testing.T) {
 	}
 	b.needs = "Needs the role operator"
 	for _, path := range []string{"overview", "stack?name=shop"} {
-		wantTexts(t, b.page(t, path), "commit 3f2a91c failed", "!no such setting")
+		wantTexts(t, b.page(t, path), "Commit 3f2a91c failed. The stack runs", "!no such setting")
 	}
 	b.needs = ""
 	sent := b.serveControl(func() {

@@ -64,8 +64,12 @@ func (s situation) nextStep() (step span, exists bool) {
 	if step, exists = s.advisedReturn(); exists || isOpen {
 		return step, exists
 	}
-	if names := rolledBackVariables(s.s, s.stack); len(names) > 0 {
+	failed := gitsource.FailedVariablesOf(s.s, s.stack)
+	if names := sortedSet(append(rolledBackVariables(s.s, s.stack), failed.Restorable...)); len(names) > 0 {
 		return s.restoreButton(s.stack, names), true
+	}
+	if len(failed.Names) > 0 {
+		return s.button("variables", "stack", s.stack), true
 	}
 	if job := s.abandonedJob(); job != "" {
 		return s.stopJobButton(s.stack, job), true
@@ -93,19 +97,19 @@ func (s situation) advisedReturn() (step span, exists bool) {
 	}
 	if unstable := deployments.Select(s.deployments, s.problemWith(problemcode.ReleaseUnstable).GetDeploymentId()); unstable != nil {
 		if advice := rollback.AdviseAfterRegression(s.s, unstable); advice.Revision != 0 {
-			return s.returnButton(kindOf(advice, s.stack), advice), true
+			return s.advisedButton(kindOf(advice, s.stack), advice), true
 		}
 	}
 	blamesSeveral := slices.ContainsFunc(changes, func(c *skepv1.ProblemChange) bool { return c.GetService() != changes[0].GetService() })
 	if blamesSeveral || s.isBrokenByDeployment() {
 		if advice := rollback.Advise(s.s, rollback.Request{Stack: s.stack}); advice.Revision != 0 {
-			return s.returnButton("stack", advice), true
+			return s.advisedButton("stack", advice), true
 		}
 	}
 	if len(changes) == 0 {
 		return span{}, false
 	}
-	return s.returnButton("service", adviceOf(changes[0])), true
+	return s.advisedButton("service", adviceOf(changes[0])), true
 }
 
 // isBrokenByDeployment reports whether services still fail with what a failed deployment has given them.
@@ -180,13 +184,18 @@ func (s situation) deploymentStep(d *skepv1.DeploymentSummary) span {
 	if cancel := s.cancelButtons(d); len(cancel) > 0 {
 		return cancel[0]
 	}
+	return linkButton("View the stack", address("stack", "name", s.stack))
+}
+
+// undoButtons returns the rollback of a deployment that is the last release of its stack, or nil.
+func (s situation) undoButtons(d *skepv1.DeploymentSummary) toolbar {
 	isRelease := (d.GetState() == deployments.Deployed || d.GetState() == deployments.Deploying) && d.GetRollback() == nil
 	if isRelease && !isRolledBack(d) && d.GetRevision() != 0 && deployments.IsLastChange(s.deployments, d) {
 		if advice := rollback.Advise(s.s, rollback.Request{Stack: s.stack, Revision: d.GetRevision()}); advice.Revision != 0 {
-			return s.returnButton("stack", advice)
+			return toolbar{s.advisedButton("stack", advice)}
 		}
 	}
-	return linkButton("View the stack", address("stack", "name", s.stack))
+	return nil
 }
 
 // kindOf returns what a rollback in a stack returns, for returnButton.
@@ -213,6 +222,27 @@ func (v *view) returnButton(kind string, a rollback.Advice) span {
 	return v.button(action, form...).as(v.returnLabel(kind, a), "")
 }
 
+// advisedButton is returnButton for advice. It keeps the number of tasks, unless the advice is to undo a scaling.
+func (v *view) advisedButton(kind string, a rollback.Advice) span {
+	b, list := v.returnButton(kind, a), v.revisionsOf(kind, a.Name)
+	target := slices.IndexFunc(list, func(r history.StackRevision) bool { return r.Number == a.Revision })
+	if target > 0 && target > history.ReleaseOf(list, 0) {
+		b.Button.Hidden = append(b.Button.Hidden, pair{keepReplicasField, "on"})
+	}
+	return b
+}
+
+// revisionsOf returns the revisions of the "stack" or the "service" with a name.
+func (v *view) revisionsOf(kind, name string) (list []history.StackRevision) {
+	if kind == "stack" {
+		return history.OfStack(v.s, name)
+	}
+	for _, r := range history.Of(v.s, v.serviceNamed(name).GetId()) {
+		list = append(list, r.AsStack())
+	}
+	return list
+}
+
 // returnLabel says where a rollback leads. Services and stacks number their revisions separately, so it names its
 // object unless the page is about that.
 func (v *view) returnLabel(kind string, a rollback.Advice) string {
@@ -225,15 +255,20 @@ func (v *view) returnLabel(kind string, a rollback.Advice) string {
 
 // lead makes a step the main button of the page, and returns the toolbar that begins with it.
 func (v *view) lead(step span, others toolbar) toolbar {
-	if v.main = step; step.Button == nil {
-		step.Kind = "mainlink"
-	} else {
-		step = step.styled(primary)
-		if step.Button.Action == "back" || step.Button.Action == "stackback" { // the table of revisions has it too
-			step.Button.ID += "-main"
-		}
+	v.main, step = step, step.highlighted()
+	if b := step.Button; b != nil && (b.Action == "back" || b.Action == "stackback") { // the table of revisions has it too
+		b.ID += "-main"
 	}
 	return append(toolbar{step}, v.besideMain(others)...)
+}
+
+// highlighted gives a button or a link the emphasis of an advised step.
+func (s span) highlighted() span {
+	if s.Button != nil {
+		return s.styled(primary)
+	}
+	s.Kind = "mainlink"
+	return s
 }
 
 // besideMain returns some buttons without the page's main one, and without its emphasis.

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/variables"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -69,14 +70,16 @@ func TestUnstableRelease(t *testing.T) {
 	d := &skepv1.DeploymentSummary{Id: "one", Commit: commit, State: deployments.Deployed, Revision: 2}
 	b.putSummary(t, d)
 	b.wantMain(t, "Deploy", stackPage)
-	b.wantMain(t, "Return to revision 1", pageOfOne)
-	wantTexts(t, b.page(t, pageOfOne), "badge ok", `href="https://git.test/acme/shop/commit/3f2a91c0000"`, "!token")
+	b.wantMain(t, "View the stack", pageOfOne)
+	wantTexts(t, b.page(t, pageOfOne), "badge ok", "Return to revision 1", `href="https://git.test/acme/shop/commit/3f2a91c0000"`, "!token")
 
 	d.Regression = &skepv1.Regression{Services: []string{"shop_web"}, Text: "service shop_web has crashed", LastAt: timestamppb.Now()}
 	b.putSummary(t, d)
 	b.wantMain(t, "Return to revision 1", stackPage, pageOfOne)
 	wantTexts(t, b.page(t, pageOfOne), "Deployed, unstable", "shop_web has crashed", "!badge ok", "!View deployment")
-	wantTexts(t, b.page(t, "overview"), "Return shop to its revision 1", "View deployment")
+	b.wantMain(t, "Return shop to its revision 1", "overview")
+	wantTexts(t, b.page(t, "overview"), "Return shop to its revision 1View deploymentLogs", "!skep rollback", "!Stack shop: service",
+		`name="keepreplicas"`)
 
 	d.Regression.LastAt = timestamppb.New(time.Now().Add(-time.Hour))
 	b.putSummary(t, d)
@@ -143,6 +146,110 @@ func TestStepAfterWrongVariable(t *testing.T) {
 	b.wantMain(t, "Edit", stackPage)
 }
 
+func TestFailedVariables(t *testing.T) {
+	b, commit := newShop(t), &skepv1.GitCommit{Id: "3f2a91c0000"}
+	b.connect(t, &skepv1.GitStatus{State: skepv1.GitStatus_DEPLOYED, Head: commit, Attempted: commit, Deployed: commit})
+	now, worked := time.Now().Add(-time.Hour), time.Time{}
+	change := func(req *skepv1.SetVariablesRequest) {
+		req.Stack, now = "shop", now.Add(time.Minute)
+		b.change(t, func(tx *store.Tx) error {
+			after, _, err := variables.Change(variables.Records().Get(tx.Snapshot(), "shop"), req, nil, variables.Usage{Now: now, Succeeded: worked})
+			return errors.Join(err, variables.Records().Put(tx, rand.Reader, "shop", after))
+		})
+	}
+	set := func(name, value string) { change(&skepv1.SetVariablesRequest{Set: map[string]string{name: value}}) }
+	apply := func(state deployments.State) {
+		if now = now.Add(time.Minute); state == deployments.Deployed {
+			worked = now
+		}
+		d := &skepv1.DeploymentSummary{
+			Stack: "shop", Id: rand.Text(), Commit: commit, AppliesVariables: true, State: state, Started: timestamppb.New(now),
+			Ended: timestamppb.New(now),
+		}
+		b.change(t, func(tx *store.Tx) error { return deployments.PutSummary(tx, rand.Reader, d) })
+	}
+	wantProblem := func(button string) {
+		t.Helper()
+		b.wantMain(t, button, "overview", stackPage)
+		wantTexts(t, b.page(t, "overview"), "Stack shop: applying the variables failed", "!skep env rollback", "!Applying", "!wrong1")
+	}
+	set("DB_URL", "right")
+	apply(deployments.Deployed)
+	for _, value := range []string{"wrong1", "wrong2"} {
+		set("DB_URL", value)
+		apply(deployments.RolledBack)
+		wantProblem("Return DB_URL to the previous value")
+	}
+	set("DB_URL", "wrong3")
+	wantProblem("Return DB_URL to the previous value")
+
+	change(&skepv1.SetVariablesRequest{Restore: []string{"DB_URL"}})
+	if got := variables.Records().Get(b.View(), "shop").GetValues()["DB_URL"]; got != "right" {
+		t.Errorf("the button leads to %q", got)
+	}
+	set("NEW", "wrong")
+	wantTexts(t, b.page(t, "overview"), "!data-problem")
+	apply(deployments.Refused)
+	wantProblem("Variables")
+	set("NEW", "right")
+	apply(deployments.Deployed)
+	wantTexts(t, b.page(t, "overview"), "!data-problem")
+}
+
+func TestCanceledCommitIsNoProblem(t *testing.T) {
+	b, commit := newShop(t), &skepv1.GitCommit{Id: "3f2a91c0000"}
+	b.connect(t, &skepv1.GitStatus{State: skepv1.GitStatus_FAILED, Head: commit, Attempted: commit, Error: "ann stopped it", SummaryId: "one"})
+	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", Commit: commit, State: deployments.Stopped})
+	wantTexts(t, b.page(t, "overview"), "!data-problem")
+	wantTexts(t, b.page(t, stackPage), "Commit 3f2a91c was canceled", "!Commit failed")
+}
+
+func TestUnstableRevisionIsTaggedAndNotAdvised(t *testing.T) {
+	b := newShop(t)
+	b.release(t, history.Author{Who: "cn=ann", Message: "Second"}, "V=2")
+	b.change(t, func(tx *store.Tx) error {
+		next := model.Clone(tx.Snapshot().Service("id-shop_web"))
+		next.Spec.GetTask().GetContainer().Env = []string{"V=3"}
+		by := history.Author{Who: "cn=ann", Message: "Third", IsUnstable: func(*api.Service) bool { return true }}
+		return errors.Join(tx.Update(next), history.Record(tx, by))
+	})
+	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", State: deployments.Failed, Revision: 3, Broken: []string{"shop_web"}})
+	b.wantMain(t, "Return to revision 1", stackPage, pageOfOne)
+	for _, path := range []string{stackPage, "service?name=shop_web"} {
+		wantTexts(t, b.page(t, path), "Second unstable")
+	}
+}
+
+func TestRollbackDialog(t *testing.T) {
+	b, sent := newShop(t), new(skepv1.RollbackOptions)
+	b.serve("POST /skep/v1/stacks/{name}/return", nil, func(r *http.Request) (proto.Message, error) {
+		sent.Accept, sent.KeepReplicas = r.URL.Query().Get("accept") == "true", r.URL.Query().Get("keep-replicas") == "true"
+		step := &skepv1.PlannedStep{Kind: "service", Name: "shop_web", Action: specdiff.PlanUpdate}
+		resp := &skepv1.ReturnStackToResponse{Number: 1, Plan: &skepv1.StackPlan{Id: "all", Steps: []*skepv1.PlannedStep{step}}}
+		if !sent.GetAccept() {
+			kept := &skepv1.KeptService{Name: "the password of shop_web", Reason: "more clients would get in", NeedsConsent: true}
+			resp.Details = &skepv1.RollbackDetails{Kept: []*skepv1.KeptService{kept}}
+			resp.Plan.Id, resp.Plan.Consents = "some", []*skepv1.RequiredConsent{{Text: deployments.KeptText(kept)}}
+		}
+		return resp, nil
+	})
+	form := url.Values{"action": {"stackback"}, "stack": {"shop"}, "revision": {"1"}, "keepreplicas": {"on"}}
+	wantTexts(t, b.plan(t, form), "keeps the password of shop_web", `id="plan-accept"`, "plan-apply", "skep rollback shop 1<")
+	form.Set("accept", "on")
+	wantTexts(t, b.plan(t, form), "skep rollback shop 1 --accept", `id="plan-accept"`, "may let more clients in")
+	b.wantRedirect(t, form, stackPage)
+	wantRequest(t, &skepv1.RollbackOptions{Accept: true, KeepReplicas: true}, sent)
+
+	t.Log("No command names a revision and keeps a scaled service.")
+	b.release(t, history.Author{Who: "cn=ann", Message: "Second"}, "V=2")
+	b.change(t, func(tx *store.Tx) error {
+		next := model.Clone(tx.Snapshot().Service("id-shop_web"))
+		next.Spec.GetReplicated().Replicas = 5
+		return errors.Join(tx.Update(next), history.Record(tx, history.Author{Who: "cn=bob"}))
+	})
+	wantTexts(t, b.plan(t, form), "keep their number of tasks", "!Equivalent command")
+}
+
 func TestCancel(t *testing.T) {
 	b, canceled := newShop(t), make(chan string, 1)
 	b.serve("DELETE /skep/v1/stacks/{name}/deployment", nil, func(r *http.Request) (proto.Message, error) {
@@ -202,4 +309,26 @@ func TestLeftServices(t *testing.T) {
 	b.wantOnlyOperators(t, form)
 	b.wantRedirect(t, form, stackPage)
 	wantRequest(t, &skepv1.ControlGitRequest{Stack: "shop", DismissLeft: true}, sent)
+}
+
+// TestRollbackOfOnlyChangedService returns to revision 1 of shop_web, and then to revision 2 again.
+func TestRollbackOfOnlyChangedService(t *testing.T) {
+	b := newShop(t)
+	b.release(t, history.Author{Who: "cn=ann", Message: "Second"}, "V=2")
+	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", State: deployments.Failed, Revision: 2})
+	rollBack := func(r deployments.Rollback, env ...string) {
+		r.Run = &skepv1.Deployment{Stack: "shop", Person: &skepv1.Person{Who: "cn=ann"}}
+		r.Target = &skepv1.RollbackTarget{Service: "shop_web", Revision: r.Restored}
+		b.change(t, func(tx *store.Tx) error {
+			next := model.Clone(tx.Snapshot().Service("id-shop_web"))
+			next.Spec.GetTask().GetContainer().Env = env
+			written := errors.Join(tx.Update(next), history.Record(tx, history.Author{Who: "cn=ann", Restores: true}))
+			_, err := deployments.RecordRollback(tx, rand.Reader, r)
+			return errors.Join(written, err)
+		})
+	}
+	rollBack(deployments.Rollback{Undone: []uint64{2}, Restored: 1})
+	wantTexts(t, b.page(t, pageOfOne), "Failed, undone")
+	rollBack(deployments.Rollback{Undone: []uint64{3}, Restored: 2}, "V=2")
+	wantTexts(t, b.page(t, pageOfOne), "!undone")
 }

@@ -50,7 +50,7 @@ func (v *view) verdict() section {
 	}
 	var notes []cell
 	for _, note := range v.overview.GetNotes() {
-		notes = append(notes, append(v.describe(note), remedyLines(note)...))
+		notes = append(notes, append(v.describe(note, v.textOf(note), nil), remedyLines(note, nil)...))
 	}
 	return card("health", "", block{ID: "verdict", Template: "verdict", Data: head}, v.problemList("problems", v.overview.GetDetails()),
 		block{ID: "notes", Template: "notes", Data: notes})

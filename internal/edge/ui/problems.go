@@ -8,13 +8,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/status/health"
-	"github.com/skep-dev/skep/internal/core/status/remedy"
-	"github.com/skep-dev/skep/internal/core/storage/transfers"
-	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
@@ -110,15 +106,32 @@ func (v *view) quotedTask(p *skepv1.Problem, text string) (failure string) {
 	return failure
 }
 
-// describe formats the text of a problem. The log lines of a task follow it.
-func (v *view) describe(p *skepv1.Problem) cell {
-	text := cmp.Or(v.withoutError(p), p.GetSummary(), p.GetCause(), p.GetText())
+// textOf returns what a problem says, without its consequences and remedies.
+func (v *view) textOf(p *skepv1.Problem) string {
+	return cmp.Or(v.withoutError(p), p.GetSummary(), p.GetCause(), p.GetText())
+}
+
+// describe formats a text about a problem. The log lines of a task follow it.
+func (v *view) describe(p *skepv1.Problem, text string, have shortcuts) cell {
 	failure := v.quotedTask(p, text)
 	sentence, log := splitLog(failure)
 	if log == "" {
-		return v.linked(p, text)
+		return v.linked(p, have.apply(text))
 	}
-	return append(v.linked(p, strings.Replace(text, failure[len(sentence):], "", 1)), output(log))
+	return append(v.linked(p, have.apply(strings.Replace(text, failure[len(sentence):], "", 1))), output(log))
+}
+
+// withoutTitle returns a text about a problem without a beginning that repeats its subject or its headline.
+func withoutTitle(p *skepv1.Problem, text string) string {
+	subject, headline := p.GetSubject(), p.GetHeadline()
+	for _, title := range []string{subject + ": " + headline, subject + " is " + headline, subject + " are " + headline, headline, subject} {
+		for _, separator := range []string{": ", "; ", ". ", ", "} {
+			if rest, isRepeated := strings.CutPrefix(text+separator, title+separator); isRepeated {
+				return strings.TrimSuffix(rest, separator)
+			}
+		}
+	}
+	return text
 }
 
 // title formats the subject and the headline of a problem.
@@ -145,9 +158,9 @@ func (v *view) linked(p *skepv1.Problem, sentence string) cell {
 }
 
 // remedyLines returns a line for each remedy of a problem.
-func remedyLines(p *skepv1.Problem) (lines cell) {
+func remedyLines(p *skepv1.Problem, have shortcuts) (lines cell) {
 	for _, r := range p.GetRemedies() {
-		lines = append(lines, line(prose("• "+r.GetText()+".")...))
+		lines = append(lines, line(prose("• "+have.apply(r.GetText())+".")...))
 	}
 	return lines
 }
@@ -158,78 +171,28 @@ func sinceLine(at time.Time) cell {
 
 // problem presents a problem, and the change c that caused it unless that is nil.
 func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[string]bool) problem {
+	o := v.offerFor(p, c, offered)
 	out := problem{
 		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()),
-		Title: v.title(p), Cause: v.describe(p), Command: p.GetCommand(),
+		Title: v.title(p), Cause: v.describe(p, withoutTitle(p, v.textOf(p)), o.shortcuts), Toolbar: v.toolbarOf(p, o),
+	}
+	if o.shortcuts.labelOf(p.GetCommand()) == "" {
+		out.Command = p.GetCommand()
+	}
+	for _, c := range p.GetConsequences() {
+		out.Consequences = append(out.Consequences, append(v.describe(c, v.textOf(c), o.shortcuts), remedyLines(c, o.shortcuts)...))
 	}
 	if len(p.GetRemedies()) > 0 {
-		out.Lines = append(out.Lines, remedyLines(p))
+		out.Lines = append(out.Lines, remedyLines(p, o.shortcuts))
 	}
 	if p.GetSince() != nil {
 		out.Lines = append(out.Lines, sinceLine(p.GetSince().AsTime()))
 	}
-	out.Toolbar = v.deploymentButtons(p)
-	stack, _ := v.deploymentOf(p)
-	isOfDeployment := stack != "" || len(out.Toolbar) > 0
 	if c != nil {
 		out.Lines = append(out.Lines, v.likelyCause(c))
 	}
-	hasStepForStack := stack != "" || v.main.Button != nil && v.main.Button.Action == "stackback"
-	if c.GetRollbackTo() != 0 && !hasStepForStack {
-		back := v.returnButton("service", adviceOf(c))
-		out.Toolbar = append(out.Toolbar, back.as(back.Button.Label, "problem"))
-	}
-	nodes := v.nodesOf(p)
-	if len(nodes) == 1 && v.page.ID != "node" {
-		out.Toolbar = append(out.Toolbar, linkButton("View node", v.nodeLink(nodes[0].GetId(), "").Href))
-	}
-	names := p.GetNames()
-	isOfService := len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil
-	if isOfService && !isOfDeployment && v.page.ID != "service" {
-		out.Toolbar = append(out.Toolbar,
-			linkButton("View service", address("service", "name", names[0])), linkButton("Logs", address("logs", "name", names[0])))
-	}
-	for _, c := range p.GetConsequences() {
-		out.Consequences = append(out.Consequences, append(v.describe(c), remedyLines(c)...))
-	}
-	for _, c := range append([]*skepv1.Problem{p}, p.GetConsequences()...) {
-		for _, r := range c.GetRemedies() {
-			if remedy.Ends(r, skepv1.RemedyStep_RESTORE) {
-				v.offerRestore(&out, r, offered)
-			}
-		}
-	}
-	if p.GetCode() != problemcode.GitServiceLeft { // its choices belong together
-		out.Toolbar = v.besideMain(out.Toolbar)
-	}
+	out.Lines = append(out.Lines, o.lines...)
 	return out
-}
-
-// offerRestore adds the backup that a remedy restores, and a button for its first command if the web UI has that. offered
-// holds the slots and nodes that have been offered already.
-func (v *view) offerRestore(p *problem, r *skepv1.Remedy, offered map[string]bool) {
-	source := r.GetSteps()[len(r.GetSteps())-1].GetSlot()
-	record, slot := transfers.Record(v.s, source), volumes.SlotName(source)
-	if record == nil || offered[slot] {
-		return
-	}
-	good := backups.LastKnown(v.s, record).GetGood()
-	if good == nil {
-		return
-	}
-	offered[slot] = true
-	p.Lines = append(p.Lines, cell{
-		text("Latest backup of "), link(volumeName(record), address("volume", "name", slot)), text(": "),
-		whenStamp(good.GetStartedAt()), text(" ("), ago(good.GetStartedAt().AsTime()), text(")"),
-	})
-	next := r.GetSteps()[slices.IndexFunc(r.GetSteps(), func(st *skepv1.RemedyStep) bool { return st.GetCommand() != "" })]
-	switch n := v.s.Node(next.GetNodeId()); {
-	case next.GetAction() == skepv1.RemedyStep_RESTORE:
-		p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record), "problem"))
-	case next.GetAction() == skepv1.RemedyStep_REMOVE_NODE && n != nil && n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()]:
-		offered[n.GetId()] = true
-		p.Toolbar = append(p.Toolbar, v.button("removenode", "node", n.GetId()).as("Remove "+model.NodeName(n), "problem"))
-	}
 }
 
 // ofNode matches the problems of a node.

@@ -162,6 +162,9 @@ func (v *view) revisionsCard(s *api.Service) section {
 		if r.Incomplete {
 			tags = append(tags, "incomplete")
 		}
+		if r.Unstable {
+			tags = append(tags, "unstable")
+		}
 		t.add(n, revisionName(n, message, deployments.AuthorOf(v.s, r), whenStamp(r.At), tags), changes, action)
 	}
 	out := card("revisions-card", "Revisions", t.block("revisions"))

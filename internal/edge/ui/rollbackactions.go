@@ -5,15 +5,21 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
 )
 
 // The checkboxes of a rollback.
 const secretsField, jobsField = "secrets", "jobs"
+
+// keepReplicasField is set in the form of a rollback whose revision the user has not chosen.
+const keepReplicasField = "keepreplicas"
 
 // rollbackOptions adds the checkboxes of a rollback to its plan, and returns their values.
 func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOptions {
@@ -24,7 +30,11 @@ func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOp
 	if p.Fields = []field{secrets}; isStack {
 		p.Fields = append(p.Fields, jobs)
 	}
-	return &skepv1.RollbackOptions{Secrets: secrets.checked(), Jobs: isStack && jobs.checked()}
+	isWithoutRevision := cmp.Or(form.Get("revision"), "0") == "0"
+	return &skepv1.RollbackOptions{
+		Secrets: secrets.checked(), Jobs: isStack && jobs.checked(), Accept: form.Get(acceptField) != "",
+		KeepReplicas: isWithoutRevision || form.Get(keepReplicasField) != "",
+	}
 }
 
 // nameTarget says where a rollback leads.
@@ -35,9 +45,51 @@ func (p *plan) nameTarget(name string, number uint64, options *skepv1.RollbackOp
 	if details.GetMessage() != "" {
 		p.Notes = []cell{{text("That revision is "), strong(details.GetMessage())}}
 	}
+	for _, kept := range details.GetKept() {
+		p.Notes = append(p.Notes, prose(capitalized(deployments.KeptText(kept))+"."))
+	}
 	if lines := runbookLines(details.GetRunbook()); len(lines) > 0 {
 		p.Notes = append(append(p.Notes, cell{strong("A rollback restores no data.")}), lines...)
 	}
+}
+
+// offerAccept adds the checkbox that also returns what a rollback keeps without the user's consent, if there is any.
+func (p *plan) offerAccept(form url.Values, answer *skepv1.StackPlan) {
+	accept := field{
+		Name: acceptField, Label: "Also roll back what protects or holds data (--accept)", Type: "checkbox", Value: form.Get(acceptField),
+	}
+	if len(answer.GetConsents()) > 0 || accept.checked() {
+		p.Choices = append(p.Choices, accept)
+	}
+	if accept.checked() {
+		p.Command += " --accept"
+		p.Warning = strings.TrimSpace(p.Warning + " This may let more clients in, end backups or hide data.")
+	}
+}
+
+// checkCommand removes the equivalent command of a rollback that keeps a number of tasks, because a command that names the
+// revision would not. Either stack or serviceID is "".
+func (c *caller) checkCommand(ctx context.Context, p *plan, stack, serviceID string, number uint64, options *skepv1.RollbackOptions) error {
+	if !options.GetKeepReplicas() {
+		return nil
+	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	replicas := func(keeps bool) (list []uint32) {
+		req := rollback.Request{Stack: stack, Service: s.Service(serviceID), Revision: number, KeepsReplicas: keeps}
+		if planned, err := rollback.For(s, req); err == nil { // the leader has just planned it
+			for _, step := range planned.Steps {
+				list = append(list, model.Replicas(step.Spec))
+			}
+		}
+		return list
+	}
+	if !slices.Equal(replicas(true), replicas(false)) {
+		p.Command, p.Notes = "", append(p.Notes, cell{text("Services that were scaled keep their number of tasks.")})
+	}
+	return nil
 }
 
 // planBack returns a service to one of its revisions.
@@ -61,7 +113,8 @@ func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		_, err := c.skep.RollBackService(ctx, req)
 		return "", err
 	})
-	return p, nil
+	p.offerAccept(form, answer.GetPlan())
+	return p, c.checkCommand(ctx, p, "", s.ID, answer.GetNumber(), req.GetOptions())
 }
 
 // planUndo rolls the update of a service back, to the revision that status advises.
@@ -79,7 +132,9 @@ func planUndo(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		return nil, model.Errorf(model.Precondition, "no earlier revision of %s is known to be safe: deploy a fix, or choose one under Revisions",
 			model.NameOf(req.Service))
 	}
-	if form.Set("revision", strconv.FormatUint(advice.Revision, 10)); advice.Secrets {
+	form.Set("revision", strconv.FormatUint(advice.Revision, 10))
+	form.Set(keepReplicasField, "on")
+	if advice.Secrets {
 		form.Set(secretsField, "on")
 	}
 	return planBack(ctx, c, form)
@@ -115,5 +170,6 @@ func planStackBack(ctx context.Context, c *caller, form url.Values) (*plan, erro
 		_, err := c.skep.RollBackStack(ctx, req)
 		return "", err
 	})
-	return p, nil
+	p.offerAccept(form, answer.GetPlan())
+	return p, c.checkCommand(ctx, p, stack, "", answer.GetNumber(), options)
 }

@@ -88,6 +88,9 @@ func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (strin
 			p.Apply = apply
 		}
 	}
+	if planfmt.Refused(answer) {
+		p.Warning = "The swarm refuses a step of this plan, so nothing can be applied."
+	}
 }
 
 // planScale changes the number of tasks of a service.

@@ -60,7 +60,7 @@ func planEdit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	}
 	o := deploy.Options{Prune: prune.checked(), KeepImages: true, Except: undone}
 	o.SkipBackup = fileBacksUpFirst(edited) && p.offerSkipBackup(form)
-	if err := c.planStack(ctx, p, edited, uploads, o); err != nil {
+	if err := c.planStack(ctx, p, form, edited, uploads, o); err != nil {
 		return p, err
 	}
 	return p, c.guardBranch(ctx, p, name, form)

@@ -99,8 +99,11 @@ func stacksPage(v *view) []section {
 			}
 		}
 		s := all[name]
-		t.add(name, cell{linkTo("stack", name)}, cell{v.stackBadge(name, s)}, cell{number(len(s))}, v.routeLinks(s.names()...),
-			stacked(v.stackPorts(s)), changed)
+		state := cell{v.stackBadge(name, s)}
+		if gitsource.Records().Get(v.s, name).GetPaused() {
+			state = append(state, text(" "), tag("git paused"))
+		}
+		t.add(name, cell{linkTo("stack", name)}, state, cell{number(len(s))}, v.routeLinks(s.names()...), stacked(v.stackPorts(s)), changed)
 	}
 	return []section{
 		{ID: "actions", Plain: true, Blocks: []block{toolbar{v.button("deploy")}.block("stack-actions")}}, card("stacks-card", "",
@@ -205,6 +208,9 @@ func (v *view) stackRevisions(name string) section {
 		}
 		if r.GetIncomplete() {
 			tags = append(tags, "incomplete")
+		}
+		if r.GetUnstable() {
+			tags = append(tags, "unstable")
 		}
 		t.add(n, revisionName(n, message, authors[r.GetNumber()], whenStamp(r.GetAt()), tags), changes, action)
 	}

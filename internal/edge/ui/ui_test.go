@@ -200,7 +200,7 @@ func TestVerdict(t *testing.T) {
 	})
 	page := b.page(t, "overview")
 	for _, want := range []string{
-		"1 of 2 services is down", "no such image", old.UTC().Format("2006-01-02 15:04"), "skep explain db", "1 down",
+		"1 of 2 services is down", "no such image", old.UTC().Format("2006-01-02 15:04"), "View service", "1 down",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("a service that is down: no %q in\n%s", want, page)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -62,10 +63,10 @@ func (v *view) restoreButton(stack string, names []string) span {
 	return b.as(label, "")
 }
 
-// variablesNotice explains that button.
+// variablesNotice explains that button, unless a problem does.
 func (v *view) variablesNotice(stack string) []notice {
 	names := rolledBackVariables(v.s, stack)
-	if len(names) == 0 {
+	if len(names) == 0 || len(gitsource.FailedVariablesOf(v.s, stack).Names) > 0 {
 		return nil
 	}
 	return []notice{{State: Warning, Title: "A stored value was rolled back", Lines: []cell{{
