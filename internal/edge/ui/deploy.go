@@ -137,8 +137,8 @@ func (c *caller) planStack(
 	return nil
 }
 
-// askToAccept makes a deployment depend on the user's consent to the changes that need it. The consent holds only for the
-// texts that the user has seen.
+// askToAccept makes a deployment depend on the user's consent to the changes that need it. The consent holds only for
+// the texts that the user has seen.
 func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []warning.Warning) {
 	var texts []string
 	for _, c := range answer.GetConsents() {

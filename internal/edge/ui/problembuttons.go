@@ -162,8 +162,9 @@ func (v *view) offerService(o *offer, p *skepv1.Problem, c *skepv1.ProblemChange
 	}
 }
 
-// offerRestore adds the backup that a remedy restores, and a button for its first command if the web UI has that. isBest
-// is set for the remedy that keeps the most data. offered holds the slots and nodes that have been offered already.
+// offerRestore adds the backup that a remedy restores, and a button for its first command if the web UI has that.
+// isBest is set for the remedy that keeps the most data. offered holds the slots and nodes that have been offered
+// already.
 func (v *view) offerRestore(o *offer, r *skepv1.Remedy, isBest bool, offered map[string]bool) {
 	source := r.GetSteps()[len(r.GetSteps())-1].GetSlot()
 	record, slot := transfers.Record(v.s, source), volumes.SlotName(source)

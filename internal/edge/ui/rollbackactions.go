@@ -67,8 +67,8 @@ func (p *plan) offerAccept(form url.Values, answer *skepv1.StackPlan) {
 	}
 }
 
-// checkCommand removes the equivalent command of a rollback that keeps a number of tasks, because a command that names the
-// revision would not. Either stack or serviceID is "".
+// checkCommand removes the equivalent command of a rollback that keeps a number of tasks, because a command that names
+// the revision would not. Either stack or serviceID is "".
 func (c *caller) checkCommand(ctx context.Context, p *plan, stack, serviceID string, number uint64, options *skepv1.RollbackOptions) error {
 	if !options.GetKeepReplicas() {
 		return nil

@@ -119,8 +119,8 @@ func FailedVariablesOf(s *store.Snapshot, stack string) (failed FailedVariables)
 	return failed
 }
 
-// lastFailedApply returns the newest deployment of new variables that has failed or was undone, and when the last one that
-// worked began. It returns nil if that is the newer of the two.
+// lastFailedApply returns the newest deployment of new variables that has failed or was undone, and when the last one
+// that worked began. It returns nil if that is the newer of the two.
 func lastFailedApply(summaries []*skepv1.DeploymentSummary) (apply *skepv1.DeploymentSummary, worked time.Time) {
 	for _, d := range summaries {
 		isUndone := d.GetUndoneBy() != ""

@@ -40,8 +40,8 @@ func hasReturned(s *store.Snapshot, stack string, l *skepv1.LeftService) bool {
 	return false
 }
 
-// lacksOnlyLeft reports whether a stack differs from its last complete deployment only in that a user has removed services
-// that are not in the files.
+// lacksOnlyLeft reports whether a stack differs from its last complete deployment only in that a user has removed
+// services that are not in the files.
 func lacksOnlyLeft(s *store.Snapshot, r *skepv1.GitRecord) bool {
 	var removed []string
 	for _, l := range r.GetLeft().GetServices() {

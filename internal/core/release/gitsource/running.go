@@ -148,8 +148,8 @@ func servesSame(a, b history.StackRevision) bool {
 	return slices.EqualFunc(serving(a), serving(b), history.SameButRestart)
 }
 
-// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or that a rollback has
-// restored. It is "" if there is none.
+// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or that a
+// rollback has restored. It is "" if there is none.
 func CurrentMessage(s *store.Snapshot, stack string) string {
 	all := history.OfStack(s, stack)
 	deployed := slices.DeleteFunc(slices.Clone(all), func(r history.StackRevision) bool { return !isCompleteDeployment(r) })

@@ -207,8 +207,8 @@ func (v *service) appliedAt(r history.Revision) time.Time {
 	return later(timeOf(r.At), timeOf(v.rollout.GetReplaced()))
 }
 
-// failedBefore reports whether tasks of a service were already failing shortly before a time. Those of a bad release do not
-// count: they say nothing about the release that follows it.
+// failedBefore reports whether tasks of a service were already failing shortly before a time. Those of a bad release do
+// not count: they say nothing about the release that follows it.
 func (e *evaluation) failedBefore(v *service, at time.Time) bool {
 	for t := range e.State.TasksByService(v.GetId()) {
 		ago := at.Sub(model.StatusTime(t))

@@ -90,8 +90,8 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 	return nil
 }
 
-// routeFailedBefore reports whether a route of a service was failing when a deployment began. It asks the timeline, because
-// an observation begins again with each leader, and with each task that has had no request yet.
+// routeFailedBefore reports whether a route of a service was failing when a deployment began. It asks the timeline,
+// because an observation begins again with each leader, and with each task that has had no request yet.
 func (e *evaluation) routeFailedBefore(v *service, d *skepv1.DeploymentSummary) bool {
 	return timeline.HadProblem(e.State, v.GetName(), problemcode.RouteFailing, timeOf(d.GetStarted()))
 }
@@ -151,7 +151,8 @@ func (e *evaluation) regressionProblem(d *skepv1.DeploymentSummary) *skepv1.Prob
 	return p
 }
 
-// regressionText says what fails. The stored text quotes no output, so it prefers the last crash that the task history has.
+// regressionText says what fails. The stored text quotes no output, so it prefers the last crash that the task history
+// has.
 func (e *evaluation) regressionText(r *skepv1.Regression) string {
 	if e.OmitOutput || r.GetOfRoute() || len(r.GetServices()) == 0 {
 		return r.GetText()
