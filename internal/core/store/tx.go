@@ -185,8 +185,8 @@ func (tx *Tx) write(kind model.ChangeKind, table model.Table, old, updated model
 	tx.actions = append(tx.actions, storeAction(action, target))
 }
 
-// withoutPayload returns what the raft log gets of a removed record. Only its ID is read there, and an entry could not hold
-// the payloads of several large resources.
+// withoutPayload returns what the raft log gets of a removed record. Only its ID is read there, and an entry could not
+// hold the payloads of several large resources.
 func withoutPayload(o model.Object) model.Object {
 	r, ok := o.(*api.Resource)
 	if !ok {

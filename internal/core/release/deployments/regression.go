@@ -20,6 +20,8 @@ const (
 	WatchPeriod = 10 * time.Minute
 	// QuietPeriod is how long nothing must fail to end a regression.
 	QuietPeriod = 5 * time.Minute
+	// provenAfter is how long a release must run without a further failure to count as one that has worked after all.
+	provenAfter = 24 * time.Hour
 	// regressionStep is the precision of the time of the last failure. It limits the writes.
 	regressionStep = 15 * time.Second
 )
@@ -68,13 +70,14 @@ func IsRegressed(s *store.Snapshot, d *skepv1.DeploymentSummary, now time.Time) 
 	})
 }
 
-// IsUnstable reports whether a service is suspected of a regression that lasts.
+// IsUnstable reports whether a service is suspected of a regression, and has not proven itself since.
 func IsUnstable(s *store.Snapshot, service *api.Service, now time.Time) bool {
 	name := model.NameOf(service)
 	return slices.ContainsFunc(Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations())), func(d *skepv1.DeploymentSummary) bool {
 		r := d.GetRegression()
 		isNamed := r.GetOfRoute() || slices.Contains(r.GetServices(), name)
 		isOfService := func(c history.Change) bool { return c.Name == name }
-		return isNamed && now.Before(WatchedUntil(d)) && slices.ContainsFunc(Suspects(s, d), isOfService)
+		isRecent := now.Sub(r.GetLastAt().AsTime()) < provenAfter
+return isNamed && isRecent && slices.ContainsFunc(Suspects(s, d), isOfService)
 	})
 }
