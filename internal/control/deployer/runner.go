@@ -26,7 +26,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// batchDelay is the shortest time between two decisions that take no step. It batches the changes of busy services.
+// batchDelay is the time between a change and the decision about it. It batches the changes of busy services, and the
+// orchestrator's reaction to them.
 const batchDelay = 10 * time.Millisecond
 
 // runner runs one deployment.
@@ -93,7 +94,6 @@ func (r *runner) drain() (hasNews bool) {
 func (r *runner) sleep(ctx context.Context, until time.Time) {
 	alarm := time.NewTimer(time.Until(until))
 	defer alarm.Stop()
-	_ = backoff.Sleep(ctx, batchDelay) // the select checks ctx
 	for !r.drain() {
 		select {
 		case <-ctx.Done():
@@ -103,6 +103,7 @@ func (r *runner) sleep(ctx context.Context, until time.Time) {
 		case <-r.cursor.Changed():
 		}
 	}
+	_ = backoff.Sleep(ctx, batchDelay) // the caller checks ctx
 }
 
 // complete returns the view with the newest state, and the current permissions of the deployment's user. Once those are
