@@ -22,6 +22,8 @@ type service struct {
 	spec *api.ServiceSpec
 	// before is the spec that the service had when this leader began with the deployment, or nil.
 	before *api.ServiceSpec
+	// addressed are the hosts whose addresses it has.
+	addressed map[string]bool
 }
 
 func servicesOf(s *store.Snapshot, run *skepv1.Deployment) ([]*service, error) {
@@ -35,7 +37,8 @@ func servicesOf(s *store.Snapshot, run *skepv1.Deployment) ([]*service, error) {
 		if err := proto.Unmarshal(definition.GetSpec(), spec); err != nil {
 			return nil, model.Wrap(model.Internal, err, "read service "+definition.GetName())
 		}
-		list = append(list, &service{definition, spec, s.Service(s.IDByName(model.Services, definition.GetName())).GetSpec()})
+		before := s.Service(s.IDByName(model.Services, definition.GetName())).GetSpec()
+		list = append(list, &service{ServiceDefinition: definition, spec: spec, before: before, addressed: addressedBy(spec)})
 	}
 	return list, nil
 }
@@ -86,8 +89,18 @@ func (d *decision) isMissing(s *service) bool {
 
 var hostInAddress = regexp.MustCompile(`://(?:[^/@\s]*@)?([\w.-]+)|([\w.-]+)[: ]\d{2,5}\b`)
 
-// needs reports whether the health check, command or environment of a service has the address of a missing one: its name
-// in a URL, or followed by a port. The name alone is often that of a database or a user.
+// addressedBy returns the hosts whose address is in the health check, command or environment of a spec: a name in a URL,
+// or followed by a port. The name alone is often that of a database or a user.
+func addressedBy(spec *api.ServiceSpec) map[string]bool {
+	c, hosts := spec.GetTask().GetContainer(), map[string]bool{}
+	words := strings.Join(slices.Concat(c.GetCommand(), c.GetArgs(), c.GetEnv(), c.GetHealthcheck().GetTest()), " ")
+	for _, match := range hostInAddress.FindAllStringSubmatch(words, -1) {
+		hosts[match[1]+match[2]] = true
+	}
+	return hosts
+}
+
+// needs reports whether a service has the address of a missing one.
 func (d *decision) needs(name string, other *service) bool {
 	if !d.isMissing(other) {
 		return false
@@ -96,11 +109,8 @@ func (d *decision) needs(name string, other *service) bool {
 	for _, network := range other.spec.GetTask().GetNetworks() {
 		hosts = append(hosts, network.GetAliases()...)
 	}
-	c := d.service(name).spec.GetTask().GetContainer()
-	words := strings.Join(slices.Concat(c.GetCommand(), c.GetArgs(), c.GetEnv(), c.GetHealthcheck().GetTest()), " ")
-	return slices.ContainsFunc(hostInAddress.FindAllStringSubmatch(words, -1), func(match []string) bool {
-		return slices.Contains(hosts, match[1]+match[2])
-	})
+	addressed := d.service(name).addressed
+	return slices.ContainsFunc(hosts, func(host string) bool { return addressed[host] })
 }
 
 // stallOf returns the stall for a service's wait for a dependency, or nil if the service exists already. Most
