@@ -97,7 +97,7 @@ func TestInterruptedWait(t *testing.T) {
 	const updates = "updates that have begun continue, and `skep status` shows them"
 	file := clitest.WriteCompose(t, "{name: s, services: {web: {image: y}}}")
 	for _, c := range []struct{ command, request, want string }{
-		{"deploy --wait --resolve-image=never " + file, "rollout", updates},
+		{"deploy --wait --resolve-image=never " + file, "/watch", updates},
 		{"scale s_web=2", "rollout", updates},
 		{"restart s_web", "rollout", updates},
 		{"rm s", "/tasks", "s is removed"},
@@ -107,7 +107,12 @@ func TestInterruptedWait(t *testing.T) {
 		{"volume move data --to w1", "GET /skep/v1/volumes/transfers", "continues: `skep volume ls` shows its progress"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		host := swarmWith(t, c.request, func(_ http.ResponseWriter, r *http.Request) {
+		var hasAnswered atomic.Bool
+		host := swarmWith(t, c.request, func(w http.ResponseWriter, r *http.Request) {
+			if c.request == "/watch" && !hasAnswered.Swap(true) { // all services are written
+				_, _ = io.WriteString(w, `{"deployment": {"ended": "2030-01-01T00:00:00Z"}, "summary": {"state": "DEPLOYING"}}`+"\n")
+				return
+			}
 			interrupt()
 			<-r.Context().Done()
 		})

@@ -61,7 +61,8 @@ It keeps whatever protects or holds data, and names it:
   - jobs and migrations, unless you give --jobs; the next deployment runs the migrations again
   - a protected service of which only the tag has moved
   - a route's password, allow-list and forward authentication, a port's address, the labels for backups
-    and standby copies, and the mounts of a protected service, unless you agree on a terminal or give --accept
+    and standby copies, and the mounts of a protected service, unless you agree on a terminal or give
+    --accept
 
 It restores no data, but prints the steps to do so if the label skep.backup.before-deploy has made a backup
 before a migration.`,
