@@ -34,7 +34,6 @@ func TestFailedMigrationStops(t *testing.T) {
 			t.Parallel()
 			s := newTeams(t)
 			view := s.d.state.View
-			lead(t, s.d, s.handler)
 			file := "services:\n  migrate: {image: app:2, " + c.migrate + "}\n" + c.others
 			id := s.submit(file).GetSummaryId()
 			wait(t, func() bool { return s.service("shop_migrate") != nil })

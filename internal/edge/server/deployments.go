@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/moby/moby/api/pkg/authconfig"
-	"github.com/skep-dev/skep/client"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployplan"
 	"github.com/skep-dev/skep/internal/edge/cluster"

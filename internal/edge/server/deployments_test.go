@@ -3,8 +3,10 @@ package server_test
 import (
 	"context"
 	"crypto/rand"
+	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -28,6 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/deployplan"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -62,13 +65,13 @@ func receivePrincipal(ctx context.Context, req any, _ *grpc.UnaryServerInfo, nex
 }
 
 // lead runs deployments, as a leader does, until stop is called or the test ends.
-func lead(t *testing.T, d *daemon, handler http.Handler) (stop func()) {
+func lead(t *testing.T, d *daemon, handler *server.API) (stop func()) {
 	t.Helper()
 	d.principals = true
 	ctx, cancel := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = deployer.Deployer{State: d.state, API: handler, Log: slog.New(slog.DiscardHandler)}.Run(ctx)
+		_ = deployer.Deployer{State: d.state, Services: handler, Progress: &d.progress, Log: slog.New(slog.DiscardHandler)}.Run(ctx)
 	})
 	stop = func() {
 		cancel()
@@ -78,15 +81,60 @@ func lead(t *testing.T, d *daemon, handler http.Handler) (stop func()) {
 	return stop
 }
 
+// streaming is like httpapi.InProcess, but does not buffer the response to a watch.
+type streaming struct{ handler http.Handler }
+
+func (s streaming) RoundTrip(r *http.Request) (*http.Response, error) {
+	const from = "192.0.2.7:1"
+	if !strings.HasSuffix(r.URL.Path, "/watch") {
+		return httpapi.InProcess(s.handler, &http.Request{RemoteAddr: from}).RoundTrip(r)
+	}
+	body, out := io.Pipe()
+	w := &pipedResponse{ResponseRecorder: httptest.NewRecorder(), out: out, begun: make(chan struct{})}
+	r = r.Clone(r.Context())
+	r.RemoteAddr, r.Body = from, http.NoBody
+	go func() {
+		s.handler.ServeHTTP(w, r)
+		w.begin()
+		_ = out.Close()
+	}()
+	<-w.begun
+	w.response.Body = body
+	return w.response, nil
+}
+
+type pipedResponse struct {
+	*httptest.ResponseRecorder
+
+	out io.Writer
+	// begun is closed once response has the status and the header.
+	begun    chan struct{}
+	response *http.Response
+}
+
+func (w *pipedResponse) begin() {
+	if w.response == nil {
+		w.response = &http.Response{StatusCode: w.Code, Header: w.Header().Clone()}
+		close(w.begun)
+	}
+}
+
+func (w *pipedResponse) Write(data []byte) (int, error) {
+	w.begin()
+	return w.out.Write(data)
+}
+
 // teams is a swarm in which anna operates the stack shop, and bert the stack blog.
 type teams struct {
 	*testing.T
 
 	d       *daemon
-	handler http.Handler
+	handler *server.API
 	log     *audit.Log
 	docker  *client.Client
 	skep    *skepclient.Client
+	// resign stops the deployer, until elect starts that of a new leader.
+	resign func()
 }
 
 func newTeams(t *testing.T) *teams {
@@ -96,8 +144,9 @@ func newTeams(t *testing.T) *teams {
 	group.Go(func() { _ = log.Run(t.Context()) })
 	t.Cleanup(group.Wait)
 	s := &teams{T: t, d: newDaemon(t, true), log: log}
-	s.d.principals, s.handler = true, newAPI(s.d, server.APIConfig{Audit: log})
-	transport := httpapi.InProcess(s.handler, &http.Request{RemoteAddr: "192.0.2.7:1"})
+	s.handler = newAPI(s.d, server.APIConfig{Audit: log})
+	s.elect()
+	transport := streaming{s.handler}
 	s.docker = must[*client.Client](t)(client.New(
 		client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion)))
 	s.skep = skepclient.NewWithTransport("test", transport)
@@ -106,6 +155,8 @@ func newTeams(t *testing.T) *teams {
 	s.setUser("bert", "operator", "blog", "bert")
 	return s
 }
+
+func (s *teams) elect() { s.resign = lead(s.T, s.d, s.handler) }
 
 func (s *teams) update(fn func(*store.Tx) error) {
 	s.Helper()
@@ -146,7 +197,7 @@ func (s *teams) plannedWith(file string, o deploy.Options) *deploy.Deployment {
 
 func (s *teams) deploy(file string) {
 	s.Helper()
-	if err := s.planned(file).Apply(s.as("anna"), ""); err != nil {
+	if err := s.planned(file).Start(s.as("anna")); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -162,12 +213,10 @@ const waitingShop = `services:
 `
 
 // start submits waitingShop, and returns when it waits for shop_migrate.
-func (s *teams) start() (stop func()) {
+func (s *teams) start() {
 	s.Helper()
-	stop = lead(s.T, s.d, s.handler)
 	s.submit(waitingShop)
 	wait(s.T, func() bool { return strings.Contains(s.status().Waiting, "shop_migrate: 0/1 complete") })
-	return stop
 }
 
 // complete ends the tasks of shop_migrate.
@@ -226,14 +275,15 @@ const oldShop = "services: {migrate: {image: app:1}, web: {image: app:1}}"
 
 func TestDeploymentSurvivesLeaderChange(t *testing.T) {
 	s := newTeams(t)
-	s.start()()
+	s.start()
+	s.resign()
 	notes := health.Evaluate(health.Input{State: s.d.state.View()}, time.Now()).GetNotes()
 	if len(notes) == 0 || !strings.Contains(notes[0].GetText(), "stack shop is being deployed; not deployed yet: shop_web; ") {
 		t.Errorf("the notes of status are %v", notes)
 	}
 	version := s.service("shop_migrate").GetSpecVersion().GetIndex()
 	s.complete()
-	lead(t, s.d, s.handler)
+	s.elect()
 	wait(t, func() bool { return s.status() == nil })
 	if s.service("shop_migrate").GetSpecVersion().GetIndex() != version {
 		t.Error("the new leader deployed shop_migrate again")
@@ -250,12 +300,12 @@ func TestDeploymentSurvivesLeaderChange(t *testing.T) {
 // A write marks its service in the same transaction, and is refused once its deployment has ended.
 func TestDeploymentWrites(t *testing.T) {
 	s := newTeams(t)
+	s.resign()
 	s.submit(waitingShop)
-	ctx := authz.WithDeployment(t.Context(), deployments.Records().Get(s.d.state.View(), "shop"))
+	run := deployments.Records().Get(s.d.state.View(), "shop")
 	create := func(name string) error {
-		spec := simpleService(name, 1)
-		spec.Labels = map[string]string{"com.docker.stack.namespace": "shop"}
-		_, err := s.docker.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec})
+		write := &deployplan.Write{Operation: deployplan.Create, Name: name, Spec: fixture.ShopService(name, "app:2", 1)}
+		_, err := s.handler.WriteService(t.Context(), run, write)
 		return err
 	}
 	if err := create("shop_migrate"); err != nil || !slices.Equal(s.status().Remaining, []string{"shop_web"}) {
@@ -272,7 +322,7 @@ func TestDeploymentLosesPermissions(t *testing.T) {
 	for want, change := range map[string]func(*teams){
 		"has the role viewer": func(s *teams) { s.setUser("anna", "viewer", "shop", "anna") },
 		"was withdrawn":       func(s *teams) { s.setUser("anna", "operator", "shop", "other") },
-		"not found":           func(s *teams) { s.setUser("anna", "operator", "blog", "anna") },
+		"outside the scope":   func(s *teams) { s.setUser("anna", "operator", "blog", "anna") },
 		"user anna was removed": func(s *teams) {
 			s.update(func(tx *store.Tx) error {
 				return tx.Remove(model.Resources, tx.Snapshot().IDByName(model.Resources, model.UserKind+"/anna"))
@@ -377,7 +427,7 @@ func TestEmptyDeploymentExpires(t *testing.T) {
 	s.update(func(tx *store.Tx) error {
 		for _, stack := range []string{"shop", "blog"} {
 			d := &skepv1.Deployment{Id: stack, Stack: stack}
-			deployments.Fail(tx, d, "broken")
+			deployments.Fail(tx, d, deployments.NewFailure(deployments.CodeOvertaken, ""))
 			if err := deployments.Put(tx, rand.Reader, d); err != nil {
 				return err
 			}
@@ -405,7 +455,7 @@ func TestDeploymentFailsInForm(t *testing.T) {
 		}
 		_, _ = b.state.Update(t.Context(), func(tx *store.Tx) error {
 			d := deployments.Records().Get(tx.Snapshot(), "shop")
-			deployments.Fail(tx, d, "it broke")
+			deployments.Fail(tx, d, deployments.NewFailure(deployments.CodeTaskCannotRun, "shop_migrate", "it broke"))
 			return deployments.Put(tx, rand.Reader, d)
 		})
 	})

@@ -81,13 +81,12 @@ func (s *teams) stackRevisions() int { return len(history.OfStack(s.d.state.View
 
 func TestIdenticalDeploymentJoins(t *testing.T) {
 	s := newTeams(t)
-	stop := lead(t, s.d, s.handler)
 	first := s.waiting()
 	leaves, stays := s.waiting(), s.waiting()
 	leaves.interrupt()
 	s.wantInterrupted(leaves, "the deployment continues")
-	stop()
-	lead(t, s.d, s.handler)
+	s.resign()
+	s.elect()
 	s.complete()
 	for _, c := range []*deployClient{first, stays} {
 		s.wantResult(c, "")
@@ -104,7 +103,6 @@ func TestIdenticalDeploymentJoins(t *testing.T) {
 
 func TestInterruptCancelsDeployment(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	first, joined := s.waiting(), s.waiting()
 	first.interrupt()
 	s.wantInterrupted(first, "not deployed: shop_web")
@@ -122,7 +120,6 @@ func TestInterruptCancelsDeployment(t *testing.T) {
 
 func TestOtherDeploymentReplaces(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	first := s.waiting()
 	s.wantResult(s.run(oldShop, deploy.Options{}), "")
 	s.wantResult(first, "user anna started another one")
@@ -134,7 +131,6 @@ func TestOtherDeploymentReplaces(t *testing.T) {
 // Two deployments are two revisions, even if they follow each other at once and change different services.
 func TestDeploymentsAreRevisions(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	for i, file := range []string{
 		oldShop, "services: {migrate: {image: app:2}, web: {image: app:1}}", "services: {migrate: {image: app:2}, web: {image: app:2}}",
 	} {
@@ -151,7 +147,6 @@ func TestDeploymentsAreRevisions(t *testing.T) {
 
 func TestLeaderPrunes(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	s.deploy("services: {old: {image: app:1}}")
 	c := s.run("services: {new: {image: app:1}}", deploy.Options{Prune: true})
 	s.wantResult(c, "")
@@ -163,7 +158,6 @@ func TestLeaderPrunes(t *testing.T) {
 // Status reports only the failures that no client has seen.
 func TestClientDismissesFailure(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	c := s.run(waitingShop, deploy.Options{Timeout: 50 * time.Millisecond})
 	s.wantResult(c, "service web depends on it, and was not deployed")
 	if rollouts := c.Rollouts(s.as("anna")); len(rollouts) != 1 || rollouts["migrate"].GetId() != 1 {
@@ -176,7 +170,6 @@ func TestClientDismissesFailure(t *testing.T) {
 
 func TestDeploymentResultHasRollouts(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	s.deploy(oldShop)
 	id := s.submit("services: {web: {image: app:2}, migrate: {image: app:1}}").GetId()
 	wait(t, func() bool { return s.status() == nil })
@@ -185,10 +178,11 @@ func TestDeploymentResultHasRollouts(t *testing.T) {
 	if len(services) != 2 || slices.ContainsFunc(services, func(got *skepv1.DeploymentService) bool {
 		changed := got.GetName() == "shop_web"
 		return got.GetBeganRollout() != changed || got.GetSkipped() == changed || (got.GetRolloutId() == 2) != changed ||
-			got.GetPosition() == 0 || len(got.GetDefinition()) > 0
+			got.GetPosition() == 0
 	}) {
 		t.Errorf("got %v", services)
 	}
+	s.wantNoDefinitions()
 	s.update(func(tx *store.Tx) error { return deployments.Expire(tx, 0) })
 	for r := range s.d.state.View().Below(model.EndedDeploymentsKind) {
 		t.Errorf("%s has not expired", model.NameOf(r))

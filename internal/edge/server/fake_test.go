@@ -26,12 +26,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/copier"
+	"github.com/skep-dev/skep/internal/control/deployprogress"
 	"github.com/skep-dev/skep/internal/control/features"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -55,6 +57,9 @@ type daemon struct {
 	principals bool
 	// dataRoot replaces the default one.
 	dataRoot string
+
+	// progress is shared by the deployer and the leader's API.
+	progress deployprogress.Board
 
 	state *replica.Memory
 	conn  grpc.ClientConnInterface
@@ -219,7 +224,7 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 	t.Helper()
 	d := &daemon{state: replica.NewMemory(fixture.Migrated(t)), info: swarm.Info{LocalNodeState: swarm.LocalNodeStateInactive}}
 	server := grpc.NewServer(grpc.UnaryInterceptor(receivePrincipal))
-	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, features.Nodes{})
+	features.Register(server, ops.Config{State: d.state, Membership: d, Random: new(counter)}, features.Nodes{DeploymentProgress: &d.progress})
 	skepv1.RegisterImagesServer(server, copier.New(copier.Config{
 		State: d.state, Caller: func(context.Context) (string, string, error) { return managerID, "", nil },
 		Random: rand.Reader, Log: slog.New(slog.DiscardHandler),
@@ -390,7 +395,11 @@ func settle(tx *store.Tx, service *api.Service) error {
 		updated.Endpoint = new(api.Endpoint)
 	}
 	if rollingBack {
-		updated.UpdateStatus.State = api.UpdateStatus_ROLLBACK_COMPLETED
+		record := rollout.Of(tx.Snapshot(), service)
+		rollout.Succeed(rollout.Current(record))
+		if err := rollout.Save(tx, updated, record); err != nil {
+			return err
+		}
 	}
 	return tx.Update(updated)
 }

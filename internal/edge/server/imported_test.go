@@ -49,7 +49,7 @@ func (s *teams) deployInputs(in compose.Options, o deploy.Options) (string, erro
 	}
 	err := d.Check(must[*skepv1.StackPlan](s.T)(d.Plan(s.as("anna"))), "")
 	if err == nil {
-		err = d.Apply(s.as("anna"), "")
+		err = d.Start(s.as("anna"))
 	}
 	return warning.Lines(warning.Filter(d.Warnings(), func(w warning.Warning) bool { return w.Code == warning.InputsDiffer })), err
 }

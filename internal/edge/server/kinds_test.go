@@ -51,6 +51,7 @@ func samples() map[string]kindSample {
 		"skep.defaults":           {new(skepv1.SwarmDefaults), ""},
 		"skep.deployment":         {new(skepv1.Deployment), "shop"},
 		"skep.deployment-history": {new(skepv1.DeploymentHistory), "shop"},
+		"skep.deployment-part":    {new(skepv1.DeploymentPart), "shop/1/0"},
 		"skep.notify-settings":    {new(skepv1.NotifySettings), ""},
 		"skep.dismissed-places":   {new(skepv1.DismissedPlaces), ""},
 		"skep.dismissed-paths":    {new(skepv1.DismissedPaths), "ID"},
@@ -213,6 +214,7 @@ func (s *teams) readAll(user string, routes []*httpapi.Route) map[string]string 
 // TestReadersOfKinds stores records with markers, and compares who finds them with the declarations of their kinds.
 func TestReadersOfKinds(t *testing.T) {
 	s := newTeams(t)
+	s.resign() // it would end the sample of a deployment
 	s.update(func(tx *store.Tx) error {
 		for _, role := range []string{"viewer", "auditor", "operator", "admin"} {
 			if err := users.Put(tx, rand.Reader, &skepv1.User{Name: role, Role: role, Certificates: []*skepv1.UserCertificate{{Digest: role}}}); err != nil {

@@ -40,7 +40,7 @@ func TestStoredVariableReplacesSecretOfEnvFile(t *testing.T) {
 		if errors.Is(err, deploy.ErrNeedsConsent) {
 			return true
 		}
-		if err := errors.Join(err, d.Apply(ctx, "")); err != nil {
+		if err := errors.Join(err, d.Start(ctx)); err != nil {
 			t.Fatal(err)
 		}
 		return false

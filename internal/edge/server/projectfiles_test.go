@@ -27,7 +27,6 @@ func TestCopiesFollowTheHistory(t *testing.T) {
 		}
 		return err
 	})
-	lead(t, s.d, s.handler)
 	release := func(n int) {
 		dir, ctx := t.TempDir(), s.as("anna")
 		for name, text := range map[string]string{

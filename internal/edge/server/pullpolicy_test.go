@@ -40,7 +40,8 @@ func newRegistrySwarm(t *testing.T) *registrySwarm {
 	s := &registrySwarm{T: t, engine: fake.New(fake.Config{Registry: []fake.Image{{Ref: "example.test/other:1"}}})}
 	node := local.New(local.Config{Engine: s.engine, Log: slog.New(slog.DiscardHandler), DaemonID: d.Facts().ID, DaemonName: d.Facts().Name})
 	handler := newAPI(d, server.APIConfig{Local: node})
-	transport := httpapi.InProcess(handler, &http.Request{RemoteAddr: "192.0.2.7:1"})
+	lead(t, d, handler)
+	transport := streaming{handler}
 	s.docker = must[*client.Client](t)(client.New(
 		client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion)))
 	s.skep = skepclient.NewWithTransport("test", transport)
@@ -84,7 +85,7 @@ func (s *registrySwarm) deploy(services string, o deploy.Options) string {
 		s.Fatal(err)
 	}
 	must[*skepv1.StackPlan](s.T)(d.Plan(s.Context()))
-	if err := d.Apply(s.Context(), ""); err != nil {
+	if err := d.Start(s.Context()); err != nil {
 		s.Fatal(err)
 	}
 	return out.String()
@@ -179,7 +180,6 @@ func TestBuiltImageIsKept(t *testing.T) {
 // The leader logs the reason that the client has found in the plan.
 func TestLeaderSaysWhy(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	const job = "services: {migrate: {image: 'app:1', deploy: {mode: replicated-job}, environment: [PW=sesame]}}"
 	s.wantResult(s.run(job, deploy.Options{}), "")
 	c := s.run(strings.Replace(job, "sesame", "sesame2", 1), deploy.Options{})

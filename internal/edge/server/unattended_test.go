@@ -15,7 +15,6 @@ import (
 func TestUnattendedDeploymentDoesNotHideData(t *testing.T) {
 	const file = "{name: shop, services: {%s: {image: db, volumes: [%s]}}, volumes: {data: {}, other: {}}}"
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	s.wantResult(s.run(fmt.Sprintf(file, "db", "'data:/data'"), deploy.Options{}), "")
 	for _, c := range []struct {
 		service, mounts string
@@ -46,7 +45,6 @@ func TestUnattendedDeploymentDoesNotHideData(t *testing.T) {
 func TestLeaderProtectsMigration(t *testing.T) {
 	const next = "{name: shop, services: {web: {image: next}}}"
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	first := s.waiting()
 	err := s.run(next, deploy.Options{Unattended: true}).result()
 	if deploy.ReasonOf(err) != deployments.JobRunning || s.status() == nil || s.status().Error != "" {
@@ -58,7 +56,6 @@ func TestLeaderProtectsMigration(t *testing.T) {
 
 func TestPlanNamesVariablesThatFallBack(t *testing.T) {
 	s := newTeams(t)
-	lead(t, s.d, s.handler)
 	s.wantResult(s.run("{name: shop, services: {db: {image: 'db:2', environment: [PW=hunter2, A=1, B=1]}}}", deploy.Options{}), "")
 	d := s.plannedWith(`
 name: shop
