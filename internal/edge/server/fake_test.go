@@ -396,6 +396,7 @@ func settle(tx *store.Tx, service *api.Service) error {
 	}
 	if rollingBack {
 		record := rollout.Of(tx.Snapshot(), service)
+		rollout.Current(record).Replaced = timestamppb.New(tx.Now())
 		rollout.Succeed(rollout.Current(record))
 		if err := rollout.Save(tx, updated, record); err != nil {
 			return err
