@@ -35,6 +35,7 @@ func steps() []step {
 		enableAutoPrune,
 		notifyDeployments,
 		interruptDeployments,
+		assumeMigrations,
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
-	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -29,7 +29,8 @@ func backsUpFirst(s *store.Snapshot, stack string) bool {
 			return true
 		}
 	}
-	return strings.Contains(gitsource.Records().Get(s, stack).GetStatus().GetError(), skipBackupFlag)
+	list := deployments.Summaries(s, stack)
+	return len(list) > 0 && list[0].GetFailure().GetCode() == deployments.CodeBackupFailed
 }
 
 // fileBacksUpFirst does the same for a compose file.

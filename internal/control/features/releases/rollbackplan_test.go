@@ -355,6 +355,7 @@ func TestMigrationRunsAgain(t *testing.T) {
 		{"web=2 migrate=2", "old revert", "", false},
 		{"web=2 migrate=2", "old revert revert", replaced, true}, //nolint:dupword // two steps
 		{"web=2 migrate=2", "old dismiss", "", false},
+		{"web=2 migrate=2; rollback shop", "dismiss restart", "", false},
 		{"web=2 migrate=2; rollback shop", "old", replaced, false}, // the code is as old as the data
 	} {
 		s := newShop(t)
@@ -367,6 +368,10 @@ func TestMigrationRunsAgain(t *testing.T) {
 		s.check(s.play(c.commands))
 		dataTimes["new"], dataTimes["revert"] = time.Now(), time.Now()
 		for i, step := range strings.Fields(c.restores) {
+			if step == "restart" {
+				s.check(s.play(step))
+				continue
+			}
 			transfer := &skepv1.VolumeTransfer{Id: fmt.Sprint(i), Slots: []*skepv1.Slot{{Service: "shop_db", Slot: 1}}}
 			if step == "revert" {
 				transfer.Reverts = fmt.Sprint(i - 1)
@@ -381,6 +386,23 @@ func TestMigrationRunsAgain(t *testing.T) {
 		got, isProblem := reruns.Of(s.state.View(), "shop")["shop_migrate"], len(reruns.MissingIn(s.state.View(), "shop")) > 0
 		if got != c.want || isProblem != c.isProblem {
 			t.Errorf("%s, then %q: got %q, and a problem: %t", c.commands, c.restores, got, isProblem)
+		}
+	}
+}
+
+func TestRollbackKeepsANewDatabase(t *testing.T) {
+	for flags, wantKept := range map[string]bool{"": true, "--accept": false} {
+		s := newShop(t)
+		s.check(s.play("web=2"))
+		spec := model.Clone(s.service("db").GetSpec())
+		spec.Annotations.Name = "shop_pg"
+		spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "new", Target: "/data"}}
+		_, err := s.ops.CreateService(s.ctx, &api.CreateServiceRequest{Spec: spec})
+		s.check(err)
+		s.settle()
+		s.check(s.play("rollback shop 1 " + flags))
+		if isKept := s.service("pg") != nil; isKept != wantKept || s.String() != "1a 1a 1 1" {
+			t.Errorf("with %q, the stack has %s, and the new database: %t", flags, s, isKept)
 		}
 	}
 }

@@ -93,7 +93,7 @@ func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretReque
 		if len(former) == 0 {
 			return model.Errorf(model.Precondition, "secret %s has no former value: it was never rotated", name)
 		}
-		if versions.Secrets().IsRestored(tx.Snapshot(), now) {
+		if isRolledBack(tx.Snapshot(), now, former[0]) {
 			resp.SecretId, resp.Version, resp.Unchanged = now.GetId(), versions.Secrets().Labelled(now), true
 			return nil
 		}
@@ -112,6 +112,14 @@ func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretReque
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
+}
+
+// isRolledBack reports whether a rollback has brought the current value of a secret back, in place of another. A
+// deployment may bring one back too, but does not mark the value that it replaces.
+func isRolledBack(s *store.Snapshot, now, replaced *api.Secret) bool {
+	existedBefore := now.GetMeta().GetCreatedAt().AsTime().Before(replaced.GetMeta().GetUpdatedAt().AsTime())
+	value := &api.Secret{Spec: &api.SecretSpec{Annotations: now.GetSpec().GetAnnotations(), Data: replaced.GetSpec().GetData()}}
+	return (existedBefore || versions.Secrets().IsRestored(s, now)) && versions.HistoryOf(s, now).Had(value)
 }
 
 // rotatable returns the secret whose value can be changed.

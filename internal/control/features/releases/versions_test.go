@@ -238,3 +238,18 @@ func TestRotationSparesService(t *testing.T) {
 	s.rotate("four")
 	want("with the label", false)
 }
+
+func TestSecretRollbackAfterAStaleFile(t *testing.T) {
+	s := newFileStack(t)
+	for _, data := range []string{"two", "one"} {
+		if err := s.deploySecret(data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, wantUnchanged := range []bool{false, true} {
+		resp, err := releases.NewRotation(s.state, rand.Reader).Rollback(t.Context(), &skepv1.RollbackSecretRequest{SecretId: s.secret().GetId()})
+		if got := string(s.secret().GetSpec().GetData()); err != nil || got != "two" || resp.GetUnchanged() != wantUnchanged {
+			t.Fatalf("the value is %q after %v, %v", got, resp, err)
+		}
+	}
+}

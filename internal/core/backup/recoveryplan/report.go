@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/printable"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -163,7 +164,8 @@ func free(s *store.Snapshot, r *skepv1.Recovery, service *api.Service) (skepv1.R
 		case state == api.TaskState_RUNNING && model.NodeReady(s.Node(t.GetNodeId())):
 			running, wanted = running+1, wanted+1
 		default:
-			if wanted++; t.GetStatus().GetErr() != "" && !strings.Contains(t.GetStatus().GetErr(), recoveries.Waiting) {
+			wanted++
+			if t.GetStatus().GetErr() != "" && !reason.OfTask(t).Has(reason.VolumesHeld) {
 				waiting = t
 			}
 		}

@@ -52,7 +52,7 @@ import (
 // the rest: crash and oom fail, sick never becomes healthy, and slow takes a minute for that. The commands are:
 //
 //	service KEY IMAGE [OPTION…]  sets a service in the files (see define); the image - deletes it
-//	deploy [OPTION…]             submits the files: prune, planned, skip-backup, timeout=TIME, git
+//	deploy [OPTION…]             submits the files: prune, planned, skip-backup, timeout=TIME, git, keep (spares cron)
 //	given                        deploys them with prune, and prints only the verdict
 //	wait TIME, elect             let time pass, and replace the leader
 //	node STATE                   sets the state of the node
@@ -249,6 +249,9 @@ func (w *story) define(words []string) *skepv1.ServiceDefinition {
 func (w *story) deploy(options []string) {
 	has := func(option string) bool { return slices.Contains(options, option) }
 	o := &skepv1.DeploymentOptions{Prune: has("prune"), Overwrite: !has("planned"), SkipBackup: has("skip-backup")}
+	if has("keep") {
+		o.Keep = []string{"shop_cron"}
+	}
 	if _, limit, ok := strings.Cut(strings.Join(options, " "), "timeout="); ok {
 		d, _ := time.ParseDuration(limit)
 		o.Timeout = durationpb.New(d)

@@ -7,10 +7,12 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // DeployedIndex is the key of the index in which a secret of a stack has the ValueDigest of what was deployed last.
@@ -82,6 +84,10 @@ func hasFailedElsewhere(s *store.Snapshot, service *api.Service, value *api.Secr
 		return false
 	}
 	for other := range s.ServicesOfStack(stackOf(service.GetSpec())) {
+		isTroubled := slices.ContainsFunc(rollout.Of(s, other).GetRollouts(), func(r *skepv1.Rollout) bool { return r.GetCause() != nil })
+		if !isTroubled { // which spares reading its revisions
+			continue
+		}
 		revisions := Of(s, other.GetId())
 		at := slices.IndexFunc(revisions, func(r Revision) bool { return r.stack == since })
 		if at < 0 || at+1 == len(revisions) {

@@ -9,6 +9,7 @@ package reruns
 import (
 	"cmp"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -16,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/orch"
@@ -33,6 +35,13 @@ func Of(s *store.Snapshot, stack string) map[string]string {
 			reasons[replaced.GetMigration()] = "its data is from before its last run"
 		}
 	}
+	if len(reasons) == 0 {
+		return reasons
+	}
+	migrations := migrationsOf(s, stack) // later files may show that a job is none
+	maps.DeleteFunc(reasons, func(name, _ string) bool {
+		return !slices.ContainsFunc(migrations, func(m *api.Service) bool { return model.NameOf(m) == name })
+	})
 	return reasons
 }
 
@@ -71,7 +80,7 @@ func Record(tx *store.Tx, random io.Reader) error {
 		case stackOf(service) == "", !beginsRun(old, updated):
 		case workload.RunsToCompletion(service.GetSpec()):
 			started = append(started, service)
-		case old != nil:
+		case old != nil && (updated == nil || !history.SameButRestart(old.GetSpec(), updated.GetSpec())):
 			if err := noteRollback(tx, random, old); err != nil {
 				return err
 			}

@@ -91,18 +91,21 @@ func (sc *scope) keepDatabases(p *Plan) {
 	}
 }
 
-// keepMounts keeps the protected services that would no longer see their data, unless they have never been ready with it.
+// keepMounts keeps the protected services whose data would no longer be seen, unless they have never been ready with it.
+// One that would be removed may leave its data to another service, as after a rename.
 func (sc *scope) keepMounts(p *Plan) {
 	for _, step := range p.Steps {
-		if !step.Writes || step.Service == nil || step.Spec == nil {
+		now := step.Service.GetSpec()
+		if !step.Writes || now == nil || !volumes.Protects(sc.s, now) && !volumes.Exclusive(now) {
 			continue
 		}
-		now := step.Service.GetSpec()
-		if !volumes.Protects(sc.s, now) && !volumes.Exclusive(now) {
-			continue
+		heirs := []*Step{step}
+		if step.Spec == nil {
+			heirs = p.Steps
 		}
 		for _, m := range now.GetTask().GetContainer().GetMounts() {
-			if volumespec.PersistsWrites(m) && !hasMount(step.Spec.GetTask(), m) && sc.hasBeenReadyWith(step.Service, m) {
+			isSeen := slices.ContainsFunc(heirs, func(heir *Step) bool { return hasMount(heir.Spec.GetTask(), m) })
+			if volumespec.PersistsWrites(m) && !isSeen && sc.hasBeenReadyWith(step.Service, m) {
 				p.keepUnlessAccepted(step, "it would no longer see its data in "+m.GetSource())
 				break
 			}
@@ -110,12 +113,12 @@ func (sc *scope) keepMounts(p *Plan) {
 	}
 }
 
-// hasMount reports whether a spec has the source of a mount at the same path.
+// hasMount reports whether a spec has the files of a mount at the same path, by itself or as a part of a larger one.
 func hasMount(spec *api.TaskSpec, m *api.Mount) bool {
+	filesOf := func(m *api.Mount) string { return path.Join(m.GetSource(), m.GetVolumeOptions().GetSubpath()) }
 	return slices.ContainsFunc(spec.GetContainer().GetMounts(), func(other *api.Mount) bool {
-		isSamePart := other.GetVolumeOptions().GetSubpath() == m.GetVolumeOptions().GetSubpath()
-		return other.GetType() == m.GetType() && other.GetSource() == m.GetSource() && isSamePart &&
-			path.Clean(other.GetTarget()) == path.Clean(m.GetTarget())
+		below, isBelow := strings.CutPrefix(filesOf(m)+"/", strings.TrimSuffix(filesOf(other), "/")+"/")
+		return other.GetType() == m.GetType() && isBelow && path.Join(other.GetTarget(), below) == path.Clean(m.GetTarget())
 	})
 }
 

@@ -26,8 +26,8 @@ func (sc *scope) planPrevious() (*Plan, error) {
 		return nil, model.Errorf(model.Precondition, "service %s does not have a previous spec", sc.Service.GetId())
 	}
 	plan, targets := new(Plan), []*api.ServiceSpec(nil)
-	if working := history.Working(sc.list); len(working) > 0 {
-		plan.accept = Advice{Name: sc.name(), Revision: working[0]}.Command() + " --accept"
+	if revision := sc.previousRevision(); revision != 0 {
+		plan.accept = Advice{Name: sc.name(), Revision: revision}.Command() + " --accept"
 	}
 	for _, change := range sc.changesToUndo() {
 		step := &Step{Name: change.Name, Service: change.Service, Writes: true}
@@ -40,6 +40,20 @@ func (sc *scope) planPrevious() (*Plan, error) {
 	}
 	sc.keepAll(plan, targets)
 	return plan, nil
+}
+
+// previousRevision returns the revision that has the previous spec of a service, or the last release of a stack that has
+// worked. It returns zero if there is none.
+func (sc *scope) previousRevision() uint64 {
+	if sc.Service == nil {
+		return append(history.Working(sc.list), 0)[0]
+	}
+	for _, r := range sc.list {
+		if history.Same(r.Specs[0], sc.Service.GetPreviousSpec()) {
+			return r.Number
+		}
+	}
+	return 0
 }
 
 // changesToUndo returns the service of the request, or else those that follow a rollback and those that a commit has

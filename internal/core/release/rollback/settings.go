@@ -20,30 +20,39 @@ const letsMoreIn = "its return would let more clients in"
 
 // keepSettings gives the steps of a plan the current settings that protect a service or its data.
 func (sc *scope) keepSettings(p *Plan) {
-	var checks []routes.Auth
 	for _, step := range p.Steps {
-		if !step.Writes || step.Spec == nil {
-			continue
-		}
-		k := keeper{plan: p, step: step, spec: model.Clone(step.Spec)}
-		if k.spec.GetAnnotations().GetLabels() == nil {
-			k.spec.Annotations.Labels = map[string]string{}
-		}
-		for _, now := range sc.guardsOf(step) {
-			checks = append(checks, k.keepGuards(now)...)
-		}
-		k.keepAddresses(step.Service.GetSpec())
-		k.keepBackups(step.Service.GetSpec())
-		if len(step.Kept) == 0 {
-			continue
-		}
-		step.Spec = k.spec
-		if step.Service != nil {
-			sc.compare(step)
+		if step.Writes && step.Spec != nil {
+			now := step.Service.GetSpec()
+			sc.edit(p, step, func(k keeper) {
+				k.keepGuards(now)
+				k.keepAddresses(now)
+				k.keepBackups(now)
+			})
 		}
 	}
-	for _, check := range checks {
-		sc.keepAuthServer(p, check)
+	for _, step := range p.Steps {
+		sc.keepGuardedRoutes(p, step)
+	}
+	for _, step := range p.Steps {
+		if check := routesOf(step.Spec).Auth; check.Enabled() && (step.Stays || len(step.Kept) > 0) {
+			sc.keepAuthServer(p, check)
+		}
+	}
+}
+
+// edit lets a keeper change the spec of a step.
+func (sc *scope) edit(p *Plan, step *Step, keep func(keeper)) {
+	k := keeper{plan: p, step: step, spec: model.Clone(step.Spec)}
+	if k.labels() == nil {
+		k.spec.Annotations.Labels = map[string]string{}
+	}
+	keep(k)
+	if len(step.Kept) == 0 {
+		return
+	}
+	step.Spec = k.spec
+	if step.Service != nil {
+		sc.compare(step)
 	}
 }
 
@@ -83,33 +92,30 @@ func (k keeper) copyLabels(from *api.ServiceSpec, label string) {
 	}
 }
 
-// guardsOf returns the current specs whose guards apply to the routes that a step restores: those of the services that
-// have such a route now, and its own.
-func (sc *scope) guardsOf(step *Step) (list []*api.ServiceSpec) {
-	then := routesOf(step.Spec)
-	if len(then.Routes) == 0 {
-		return nil
-	}
-	isRestored := func(r *skepv1.Route) bool {
-		return slices.ContainsFunc(then.Routes, func(other *skepv1.Route) bool { return routes.Address(other) == routes.Address(r) })
-	}
-	for _, name := range slices.Sorted(maps.Keys(sc.services)) {
-		if now := sc.services[name].GetSpec(); name != step.Name && slices.ContainsFunc(routesOf(now).Routes, isRestored) {
-			list = append(list, now)
-		}
-	}
-	return append(list, step.Service.GetSpec())
-}
-
 func routesOf(spec *api.ServiceSpec) routes.Spec {
 	parsed, _ := routes.Parse(spec.GetAnnotations().GetLabels()) // invalid labels have no routes
 	return parsed
 }
 
-// keepGuards keeps the guards of a current spec that admit fewer clients than the restored ones. It returns the forward
-// authentication if that stays.
-func (k keeper) keepGuards(current *api.ServiceSpec) (checks []routes.Auth) {
-	now, then := routesOf(current), routesOf(k.spec)
+// weakerGuards says which guards of one service admit clients that those of another refuse.
+type weakerGuards struct{ allowList, password, auth bool }
+
+func compareGuards(then, now routes.Spec) weakerGuards {
+	passesMore := then.PassPreflight && !now.PassPreflight
+	isSameCheck := then.Auth.Address() == now.Auth.Address() && then.Auth.Query == now.Auth.Query
+	return weakerGuards{
+		allowList: len(now.Allow) > 0 && (!isWithin(then.Allow, now.Allow) || !covers(then.AllowPaths, now.AllowPaths)),
+		password:  now.Users != "" && (then.Users != now.Users || passesMore || !covers(then.UsersPaths, now.UsersPaths)),
+		auth:      now.Auth.Enabled() && (!isSameCheck || !covers(then.Auth.Paths, now.Auth.Paths)),
+	}
+}
+
+// keepGuards keeps the guards of a current spec that admit fewer clients than the restored ones.
+func (k keeper) keepGuards(current *api.ServiceSpec) {
+	then := routesOf(k.spec)
+	if len(then.Routes) == 0 {
+		return
+	}
 	keep := func(name, label string, excluded ...string) {
 		for _, other := range append(excluded, routes.AuthServerLabel) { // these cannot be combined
 			k.deleteLabels(other)
@@ -117,19 +123,16 @@ func (k keeper) keepGuards(current *api.ServiceSpec) (checks []routes.Auth) {
 		k.copyLabels(current, label)
 		k.note(name, letsMoreIn)
 	}
-	if len(now.Allow) > 0 && (!isWithin(then.Allow, now.Allow) || !covers(then.AllowPaths, now.AllowPaths)) {
+	weaker := compareGuards(then, routesOf(current))
+	if weaker.allowList {
 		keep("the allow-list", routes.AllowLabel)
 	}
-	passesMore := then.PassPreflight && !now.PassPreflight
-	if now.Users != "" && (then.Users != now.Users || passesMore || !covers(then.UsersPaths, now.UsersPaths)) {
+	if weaker.password {
 		keep("the password", routes.UsersLabel, routes.AuthLabel)
 	}
-	isSameCheck := then.Auth.Address() == now.Auth.Address() && then.Auth.Query == now.Auth.Query
-	if now.Auth.Enabled() && (!isSameCheck || !covers(then.Auth.Paths, now.Auth.Paths)) {
+	if weaker.auth {
 		keep("the forward authentication", routes.AuthLabel, routes.UsersLabel)
-		checks = append(checks, now.Auth)
 	}
-	return checks
 }
 
 // isWithin reports whether an allow-list admits only clients that another admits. An empty one admits all.

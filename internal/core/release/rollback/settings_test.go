@@ -63,3 +63,31 @@ func specWith(labels string) *api.ServiceSpec {
 	}
 	return spec
 }
+
+// TestKeepRoutesOfOtherServices rolls back releases that have moved a guarded route to the service admin.
+func TestKeepRoutesOfOtherServices(t *testing.T) {
+	const password = " skep.https.users=staff"
+	for _, c := range []struct{ name, webThen, webNow, adminNow, want string }{
+		{"a rename", "skep.https=shop.test", "", "skep.https=shop.test" + password, "the password of web"},
+		{"a host", "skep.https=shop.test,admin.test", "skep.https=shop.test", "skep.https=admin.test" + password, "admin, web"},
+		{"a path", "skep.https=shop.test", "skep.https=shop.test", "skep.https=shop.test/admin" + password, "admin"},
+		{"a wildcard", "skep.https=*.shop.test", "skep.https=*.shop.test", "skep.https=admin.shop.test" + password, "admin"},
+		{"a route that ends", "skep.https=shop.test", "skep.https=shop.test", "skep.https=admin.test" + password, ""},
+		{"the same guard", "skep.https=shop.test" + password, "skep.https=shop.test" + password, "skep.https=shop.test/admin" + password, ""},
+		{"no guard", "skep.https=shop.test", "skep.https=shop.test", "skep.https=shop.test/admin", ""},
+	} {
+		web := &Step{Name: "web", Spec: specWith(c.webThen), Writes: true}
+		if c.webNow != "" {
+			web.Service = &api.Service{Spec: specWith(c.webNow)}
+		}
+		plan := &Plan{Steps: []*Step{{Name: "admin", Service: &api.Service{Spec: specWith(c.adminNow)}, Writes: true}, web}}
+		(&scope{s: store.Empty()}).keepSettings(plan)
+		var kept []string
+		for _, k := range plan.Kept {
+			kept = append(kept, k.GetName())
+		}
+		if got := strings.Join(kept, ", "); got != c.want {
+			t.Errorf("%s: the plan keeps %q, want %q", c.name, got, c.want)
+		}
+	}
+}

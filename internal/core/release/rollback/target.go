@@ -29,10 +29,12 @@ type scope struct {
 	services     map[string]*api.Service // by name
 	// failed is the result of failedValues, once that is needed.
 	failed map[string]bool
+	// working has the results of replacementOf so far, by the names of the secrets.
+	working map[string]*api.Secret
 }
 
 func scopeOf(s *store.Snapshot, req Request) (*scope, error) {
-	sc := &scope{Request: req, s: s, services: map[string]*api.Service{}}
+	sc := &scope{Request: req, s: s, services: map[string]*api.Service{}, working: map[string]*api.Secret{}}
 	if service := req.Service; service != nil {
 		list := history.WithVerdicts(s, service)
 		for _, r := range list {

@@ -96,6 +96,19 @@ func (sc *scope) failedValues() map[string]bool {
 	return sc.failed
 }
 
+// replacementOf returns the last value of a secret that has worked if the current one has failed, and otherwise nil.
+func (sc *scope) replacementOf(r *api.SecretReference) *api.Secret {
+	if !sc.failedValues()[valueKey(sc.s, r)] {
+		return nil
+	}
+	value, isKnown := sc.working[r.GetSecretName()]
+	if !isKnown {
+		value = history.LastWorkingValue(sc.s, r.GetSecretName())
+		sc.working[r.GetSecretName()] = value
+	}
+	return value
+}
+
 // restored returns the spec that a rollback to a revision writes. service is nil if it has been removed.
 func (sc *scope) restored(service *api.Service, revision *api.ServiceSpec) *api.ServiceSpec {
 	if service != nil {
@@ -105,10 +118,7 @@ func (sc *scope) restored(service *api.Service, revision *api.ServiceSpec) *api.
 	undoesRotation := undoesFailedRotation(sc.s, service, revision)
 	for i, r := range secretsOf(spec) {
 		then := secretsOf(revision)[i]
-		var working *api.Secret
-		if sc.failedValues()[valueKey(sc.s, then)] {
-			working = history.LastWorkingValue(sc.s, then.GetSecretName())
-		}
+		working := sc.replacementOf(then)
 		switch exists := sc.s.Whole().Secret(then.GetSecretId()) != nil; {
 		case sc.Secrets && exists:
 			r.SecretId = then.GetSecretId()
