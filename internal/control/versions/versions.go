@@ -154,12 +154,9 @@ type Succession struct {
 func (v Kind) Succeed(tx *store.Tx, current, next model.Object, needed func(id string) bool) (out Succession, err error) {
 	name, number := model.NameOf(current), v.number(tx.Snapshot(), current)
 	out.Number = max(number, v.highest(tx.Snapshot(), name)) + 1
-	var lastWorking *api.Secret
-	if secret, isSecret := current.(*api.Secret); isSecret && !history.ValueHasWorked(tx.Snapshot(), secret) {
-		lastWorking = history.LastWorkingValue(tx.Snapshot(), name)
-	}
+	working := workingValues(tx.Snapshot(), current)
 	for _, o := range v.Former(tx.Snapshot(), name) {
-		if o.GetId() == lastWorking.GetId() || needed(o.GetId()) {
+		if slices.Contains(working, o.GetId()) || needed(o.GetId()) {
 			continue
 		}
 		out.Removed = append(out.Removed, model.NameOf(o))
@@ -172,6 +169,19 @@ func (v Kind) Succeed(tx *store.Tx, current, next model.Object, needed func(id s
 	}
 	SetLabel(SpecOf(next).GetAnnotations(), v.numberLabel, strconv.FormatUint(out.Number, 10))
 	return out, tx.Create(next)
+}
+
+// workingValues returns the IDs of the former values of a secret that a rollback may need, or nil for a config.
+func workingValues(s *store.Snapshot, current model.Object) []string {
+	secret, isSecret := current.(*api.Secret)
+	if !isSecret {
+		return nil
+	}
+	ids := []string{history.ValueOfWorkingRelease(s, secret)}
+	if !history.ValueHasWorked(s, secret) {
+		ids = append(ids, history.LastWorkingValue(s, model.NameOf(secret)).GetId())
+	}
+	return ids
 }
 
 // Revive exchanges the current version with a former one, which gets the given annotations.

@@ -94,8 +94,13 @@ func TestFollowerPrintsEachMessageOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Each step has the messages of the record and the progress of its rollouts. The third is from a former leader.
 		steps := [][2]string{
-			{"created db|db: 0/1"}, {"created db|db: 0/1"}, {"created db"}, {"created db|db: 1/1|created web"},
-			{"created db|db: 1/1|created web", "web: 0/1"}, {"created db|db: 1/1|created web"}, {"created db|db: 1/1|created web", "web: 0/1"},
+			{"created db|db: 0/1"},
+			{"created db|db: 0/1"},
+			{"created db"},
+			{"created db|db: 1/1|created web"},
+			{"created db|db: 1/1|created web", "web: 0/1"},
+			{"created db|db: 1/1|created web"},
+			{"created db|db: 1/1|created web", "web: 0/1"},
 			{"created db|db: 1/1|created web|warning about web", "web: 1/1"},
 		}
 		p, out := following(0, func(time.Duration) (*skepv1.GetDeploymentResponse, int) {

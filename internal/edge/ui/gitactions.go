@@ -142,8 +142,10 @@ func (c *caller) planGitAction(
 	}
 	p.Notes, p.Command = []cell{{text(capitalized(gitsource.Follows(info.GetSource())) + ".")}}, "skep git "+verb+" "+stack
 	if head := info.GetStatus().GetHead(); head != nil && action == skepv1.ControlGitRequest_RESUME {
-		p.Notes = append(p.Notes, cell{text("Newest commit at the last check: "), strong(gitsource.Message(head)),
-			text(". The branch is not checked while it is paused, so it may have a newer one.")})
+		p.Notes = append(p.Notes, cell{
+			text("Newest commit at the last check: "), strong(gitsource.Message(head)),
+			text(". The branch is not checked while it is paused, so it may have a newer one."),
+		})
 	}
 	if info.GetPaused() != (action == skepv1.ControlGitRequest_PAUSE) {
 		p.Lines, p.Apply = []planfmt.Line{step}, c.setGit(&skepv1.ControlGitRequest{Stack: stack, Action: action})

@@ -75,7 +75,7 @@ func (m *team) checkMigration() {
 	}
 	m.counts["code without its migration"]++
 	hasFailed := !m.observe().services[migrate].works // which is a problem of its own
-isReported :=  slices.ContainsFunc(must(m.skep.Overview(m.Context())).GetDetails(), func(p *skepv1.Problem) bool {
+	isReported := slices.ContainsFunc(must(m.skep.Overview(m.Context())).GetDetails(), func(p *skepv1.Problem) bool {
 		return slices.Contains(p.GetNames(), migrate) && (p.GetCode() == problemcode.MigrationMissing || hasFailed)
 	})
 	m.require(isReported, "web runs on the schema %d, and status does not say so", m.data.schema)

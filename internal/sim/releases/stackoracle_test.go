@@ -198,7 +198,7 @@ func (m *team) checkRollback(scope string, revisions map[uint64]revision, d *ske
 		}
 		if then != nil && then[name].password != service.password {
 			isNamed := strings.Contains(m.output, "keeps its value") || strings.Contains(m.output, "gets its earlier value")
-m.require(isNamed, "%s has another password than then, and the command does not say so", name)
+			m.require(isNamed, "%s has another password than then, and the command does not say so", name)
 		}
 	}
 }

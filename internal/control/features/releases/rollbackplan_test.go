@@ -251,6 +251,8 @@ func TestRollbackPlan(t *testing.T) {
 		{"a bad release and then a bad value", "web=2; web=3 !web; PW=b !web; rollback shop", "2a 1a 1 1", ""},
 		{"two bad values", "web=2; PW=b !web; PW=c !web; rollback shop", "2a 1a 1 1", ""},
 		{"three", "web=2; PW=b !web; PW=c !web; PW=d !web; rollback shop", "2a 1a 1 1", ""},
+		{"a bad value that seemed to work", "web=2; PW=b; PW=c; rollback shop 2 --secrets", "2a 1a 1 1", ""},
+		{"a stack after one of its services", "web=2 worker=2; rollback shop_web; rollback shop", "1a 1a 1 1", ""},
 		{"scaling is no release", "web=2; scale 3; rollback shop", "1ax3 1a 1 1", ""},
 		{"also for a service", "web=2; scale 3; rollback shop_web", "1ax3 1a 1 1", ""},
 		{"and no target", "scale 0; web=2 replicas=2; rollback shop", "1a 1a 1 1", ""},

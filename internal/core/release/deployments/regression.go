@@ -56,8 +56,8 @@ func NoteRegression(d *skepv1.DeploymentSummary, found *skepv1.Regression) bool 
 
 // Suspects returns the services that still have their version from a deployment, apart from jobs and migrations.
 func Suspects(s *store.Snapshot, d *skepv1.DeploymentSummary) []history.Change {
-	return slices.DeleteFunc(history.ChangesOf(s, d.GetStack(), Revisions(d)), func(c history.Change) bool {
-		return c.Service == nil || workload.RunsToCompletion(c.Service.GetSpec()) || workload.HasRuns(c.Service.GetSpec())
+	return slices.DeleteFunc(history.StillRunning(s, d.GetStack(), Revisions(d)), func(c history.Change) bool {
+		return workload.RunsToCompletion(c.Service.GetSpec()) || workload.HasRuns(c.Service.GetSpec())
 	})
 }
 
@@ -78,6 +78,6 @@ func IsUnstable(s *store.Snapshot, service *api.Service, now time.Time) bool {
 		isNamed := r.GetOfRoute() || slices.Contains(r.GetServices(), name)
 		isOfService := func(c history.Change) bool { return c.Name == name }
 		isRecent := now.Sub(r.GetLastAt().AsTime()) < provenAfter
-return isNamed && isRecent && slices.ContainsFunc(Suspects(s, d), isOfService)
+		return isNamed && isRecent && slices.ContainsFunc(Suspects(s, d), isOfService)
 	})
 }

@@ -120,12 +120,11 @@ func (d *decision) afterRollbacks(v verdict.Verdict, w *wait, rolledBack []strin
 	return d.withConsentAdvice(v)
 }
 
-// withConsentAdvice names the command that also returns what a rollback has kept, if the deployment has failed all the
-// same.
+// withConsentAdvice names the command that also returns what a rollback has kept.
 func (d *decision) withConsentAdvice(v verdict.Verdict) verdict.Verdict {
 	summary := d.summaries[0]
 	needsConsent := slices.ContainsFunc(slices.Concat(summary.GetKept(), d.plan.kept), (*skepv1.KeptService).GetNeedsConsent)
-	if v.State != deployments.Failed || !needsConsent {
+	if !needsConsent {
 		return v
 	}
 	advice := rollback.Advice{Name: cmp.Or(summary.GetRollback().GetService(), d.Stack), Revision: summary.GetRollback().GetRevision()}
@@ -135,5 +134,10 @@ func (d *decision) withConsentAdvice(v verdict.Verdict) verdict.Verdict {
 	if advice.Revision == 0 {
 		return v
 	}
-	return v.With(deployments.NewFailure(deployments.CodeConsentMayHelp, "", advice.Command()+" --accept"))
+	command := advice.Command() + " --accept"
+	if v.State == deployments.RolledBack {
+		text := "if the settings that stay are wrong, `" + command + "` returns them too"
+		return v.With(deployments.NewFailure(deployments.CodeSettingKept, "", text))
+	}
+	return v.With(deployments.NewFailure(deployments.CodeConsentMayHelp, "", command))
 }

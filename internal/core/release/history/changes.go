@@ -35,6 +35,26 @@ func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Chan
 	return list
 }
 
+// StillRunning returns the services whose tasks are those that some revisions of a stack have given them, by name. They
+// may have been scaled since, or have returned from a later release.
+func StillRunning(s *store.Snapshot, stack string, revisions []uint64) (list []Change) {
+	_, record := stackRecord(s, stack)
+	for _, m := range record.GetMembers() {
+		service, known := s.Service(m.GetServiceId()), Of(s, m.GetServiceId())
+		at := slices.IndexFunc(known, func(r Revision) bool { return slices.Contains(revisions, r.stack) })
+		if service == nil || at < 0 {
+			continue
+		}
+		isUnchanged := !slices.ContainsFunc(known[:at], func(r Revision) bool { return !SameButScale(r.Spec, known[at].Spec) })
+		hasReturned := slices.ContainsFunc(known[:at], Revision.isRollback) && SameTasks(known[0].Spec, known[at].Spec)
+		if isUnchanged || hasReturned {
+			list = append(list, Change{Name: model.NameOf(service), Service: service, IsNew: known[at].Number == 1})
+		}
+	}
+	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
 // withoutRestarts drops the restarts at the beginning of a list, unless they belong to some stack revisions.
 func withoutRestarts(list []Revision, revisions []uint64) []Revision {
 	for len(list) > 1 && !slices.Contains(revisions, list[0].stack) && isRestart(list[1], list[0]) {

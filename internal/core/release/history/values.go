@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
@@ -102,6 +103,29 @@ func hasFailedElsewhere(s *store.Snapshot, service *api.Service, value *api.Secr
 		}
 	}
 	return false
+}
+
+// ValueOfWorkingRelease returns the ID of the value that a secret of a stack had in the last release that worked before
+// the current one, or "". The current one may yet turn out to be bad.
+func ValueOfWorkingRelease(s *store.Snapshot, secret *api.Secret) string {
+	stack := stackname.FromLabel(secret.GetSpec().GetAnnotations())
+	_, record := stackRecord(s, stack)
+	if len(record.GetWorking()) == 0 {
+		return ""
+	}
+	isOfSecret := func(r *api.SecretReference) bool { return r.GetSecretName() == model.NameOf(secret) }
+	for service := range s.ServicesOfStack(stack) {
+		if !slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), isOfSecret) {
+			continue
+		}
+		for _, r := range Of(s, service.GetId()) {
+			references := r.Spec.GetTask().GetContainer().GetSecrets()
+			if at := slices.IndexFunc(references, isOfSecret); at >= 0 && r.stack <= record.GetWorking()[0] {
+				return references[at].GetSecretId()
+			}
+		}
+	}
+	return ""
 }
 
 // FormerValues returns the former values of a secret, in the order in which they were replaced, the last first.

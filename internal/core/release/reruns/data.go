@@ -142,6 +142,12 @@ func oldestData(r *skepv1.ReplacedData) (oldest *skepv1.ReplacedData_Transfer) {
 	return oldest
 }
 
+// WasRestored reports whether the data of a migration has been replaced since its last attempt.
+func WasRestored(s *store.Snapshot, migration *api.Service) bool {
+	h := deployments.Histories().Get(s, stackOf(migration))
+	return oldestData(replacedData(h, model.NameOf(migration))) != nil
+}
+
 // Missing is a migration whose changes the running code expects, and its data lacks.
 type Missing struct {
 	Migration *api.Service

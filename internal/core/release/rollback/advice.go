@@ -66,7 +66,8 @@ func Advise(s *store.Snapshot, req Request) Advice {
 // AdviseAfterRegression returns the rollback of an unstable deployment. If later ones have changed the stack, only a
 // service that has crashed returns, so that their changes stay.
 func AdviseAfterRegression(s *store.Snapshot, d *skepv1.DeploymentSummary) Advice {
-	if deployments.IsLastChange(deployments.Summaries(s, d.GetStack()), d) {
+	isUndone := func(other *skepv1.DeploymentSummary) bool { return other.GetState() == deployments.RolledBack }
+	if deployments.IsLastChange(slices.DeleteFunc(deployments.Summaries(s, d.GetStack()), isUndone), d) {
 		return Advise(s, Request{Stack: d.GetStack(), Revision: d.GetRevision()})
 	}
 	for _, c := range deployments.Suspects(s, d) {

@@ -72,7 +72,12 @@ func (k keeper) note(setting, reason string) {
 		return
 	}
 	k.step.Kept, k.plan.Kept = append(k.step.Kept, kept), append(k.plan.Kept, kept)
-	k.step.Notes = append(k.step.Notes, "it keeps "+setting+", because "+reason+"; "+k.plan.howToAccept())
+	note := "it keeps " + setting + ", because " + reason
+	if len(k.step.Kept) > 1 { // the last note names the command
+		k.step.Notes = slices.Insert(k.step.Notes, len(k.step.Notes)-1, note)
+		return
+	}
+	k.step.Notes = append(k.step.Notes, note+"; "+k.plan.howToAccept())
 }
 
 // isBelow reports whether a key is a label, or one of its options.

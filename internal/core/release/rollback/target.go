@@ -135,7 +135,9 @@ func (sc *scope) checkNotRepeated() error {
 	hasFailure := slices.ContainsFunc(slices.Collect(maps.Values(sc.services)), func(service *api.Service) bool {
 		return hasFailed(sc.s, service) && !workload.RunsToCompletion(service.GetSpec())
 	})
-	if !r.IsRollback || r.Who == history.AutomaticRollback || hasFailure || sc.isBeingDeployed() {
+	last := append(deployments.Summaries(sc.s, sc.Stack), nil)[0]
+	wasOfOneService := last.GetRollback().GetService() != "" // the rollback of its stack is another command
+	if !r.IsRollback || r.Who == history.AutomaticRollback || hasFailure || wasOfOneService || sc.isBeingDeployed() {
 		return nil
 	}
 	text := sc.subject() + " has already been rolled back, so nothing was changed: name a revision from `skep history " + sc.name() + "`"

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
@@ -95,6 +96,9 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		return nil
 	}
 	r := list[suspect]
+	if !v.failedUpdate() && e.hasMigratedBetween(r, since) {
+		return nil
+	}
 	advice := rollback.Advise(e.State, rollback.Request{Service: v.record, Revision: r.Number})
 	change := &skepv1.ProblemChange{
 		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: deployments.AuthorOf(e.State, r), Message: r.Message,
@@ -107,6 +111,23 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		change.Changes = append(change.Changes, "secret "+name+" changed")
 	}
 	return change
+}
+
+// hasMigratedBetween reports whether a later deployment has run a job after a revision of a service, and before a time.
+// A migration that damages the data makes the release before it fail.
+func (e *evaluation) hasMigratedBetween(r history.Revision, at time.Time) bool {
+	for service := range e.State.ServicesOfStack(stackname.FromLabel(r.Spec.GetAnnotations())) {
+		if !workload.RunsToCompletion(service.GetSpec()) || workload.HasRuns(service.GetSpec()) {
+			continue
+		}
+		isBetween := func(run history.Revision) bool {
+			return run.StackNumber() > r.StackNumber() && timeOf(run.At).Before(at)
+		}
+		if slices.ContainsFunc(history.Of(e.State, service.GetId()), isBetween) {
+			return true
+		}
+	}
+	return false
 }
 
 // affected returns the tasks that show a problem of a service; none if no revision can cause that type of problem.

@@ -3,10 +3,13 @@ package health
 import (
 	"fmt"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/reruns"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // migrationProblems reports the migrations whose changes a restore, a revert or a failover has taken from the data.
@@ -19,6 +22,9 @@ func migrationProblems(e *evaluation) (list []*skepv1.Problem) {
 				Command: "skep restart " + name,
 			}
 			step := "run it again with `" + p.GetCommand() + "`, or deploy the stack"
+			if gitsource.Records().Get(e.State, stack) != nil { // which deploys no commit twice by itself
+				step += " with `skep git sync " + stack + " --force`"
+			}
 			if m.IsRolledBack { // the swarm has a later version of the migration
 				step, p.Command = "deploy the files of the release that runs", "skep history "+stack
 			}
@@ -28,4 +34,12 @@ func migrationProblems(e *evaluation) (list []*skepv1.Problem) {
 		}
 	}
 	return list
+}
+
+// abandonedText says what to do about a job that has stopped with its deployment.
+func (e *evaluation) abandonedText(job *api.Service) string {
+	if reruns.WasRestored(e.State, job) {
+		return "its data has been restored since, and another attempt could damage it again: deploy a fix"
+	}
+	return rollout.AbandonedText(model.NameOf(job))
 }

@@ -79,15 +79,29 @@ func (e *evaluation) routeFailureSince(d *skepv1.DeploymentSummary) *skepv1.Regr
 	for _, v := range e.services {
 		for _, f := range e.failingRoutes(v.record) {
 			since := timeOf(f.GetSince())
-			isOfRelease := since.After(timeOf(d.GetStarted())) && !e.isDeployedAgainBy(d, since)
-			if isOfRelease && e.lasted(since, Grace) && !e.siblingWasDown(v, since) && !e.nodeHasFailed(since) && !e.routeFailedBefore(v, d) {
+			isNew := since.After(timeOf(d.GetStarted())) && !e.routeFailedBefore(v, d)
+			if e.wasMeantToFix(d, v) {
+				since, isNew = later(since, timeOf(d.GetEnded())), true
+			}
+			isOfRelease := isNew && !e.isDeployedAgainBy(d, since)
+			if isOfRelease && e.lasted(since, Grace) && !e.siblingWasDown(v, since) && !e.nodeHasFailed(since) {
 				return &skepv1.Regression{
-					Services: []string{v.GetName()}, OfRoute: true, Text: e.failingText(f), FirstAt: f.GetSince(), LastAt: stamp(e.now),
+					Services: []string{v.GetName()}, OfRoute: true, Text: e.failingText(f), FirstAt: stamp(since), LastAt: stamp(e.now),
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// wasMeantToFix reports whether a deployment has replaced one that was making a route of a service fail. If the route
+// still fails, this one is no better.
+func (e *evaluation) wasMeantToFix(d *skepv1.DeploymentSummary, v *service) bool {
+	return slices.ContainsFunc(deployments.Summaries(e.State, d.GetStack()), func(earlier *skepv1.DeploymentSummary) bool {
+		r := earlier.GetRegression()
+		isOfRoute := r.GetOfRoute() && slices.Contains(r.GetServices(), v.GetName())
+		return isOfRoute && earlier.GetRevision() < d.GetRevision() && timeOf(d.GetStarted()).Before(deployments.WatchedUntil(earlier))
+	})
 }
 
 // routeFailedBefore reports whether a route of a service was failing when a deployment began. It asks the timeline,

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/status/timeline"
@@ -175,6 +176,66 @@ func TestHeadlineOfPausedUpdate(t *testing.T) {
 		w.put(100, v)
 		if got := w.want(200, health.Degraded, "update-paused: ").GetDetails()[0].GetHeadline(); got != want {
 			t.Errorf("%s has the headline %q", message, got)
+		}
+	}
+}
+
+func TestUnstableReleaseStaysAProblem(t *testing.T) {
+	for name, attempt := range map[string]func(*shop){
+		"scaling": func(w *shop) {
+			w.deployAs(1050, history.Author{Who: "ann"}, func(s *api.ServiceSpec) { s.GetReplicated().Replicas++ })
+		},
+		"a fix that is rolled back": func(w *shop) {
+			w.release(1050, false)
+			w.deployAs(1060, history.Author{Who: history.AutomaticRollback}, func(s *api.ServiceSpec) { s.GetTask().GetContainer().Image = "app:2" })
+		},
+	} {
+		w := newShop(t)
+		d := w.release(1000, true)
+		w.crashOnce(1030)
+		w.mark(1032, d)
+		attempt(w)
+		if !deployments.IsRegressed(w.state, d, at(1100)) {
+			t.Errorf("%s has ended the problem", name)
+		}
+	}
+}
+
+func TestFixThatDoesNotFixARoute(t *testing.T) {
+	w := newShop(t)
+	route := &skepv1.FailingRoute{ServiceId: "s", Route: "shop.test", Responses: 20, Failures: 20, Since: timestamppb.New(at(1010))}
+	if !w.mark(1040, w.release(1000, true), route) {
+		t.Fatal("the first release is not blamed")
+	}
+	fix := w.release(1100, true)
+	if w.mark(1106, fix, route) || !w.mark(1140, fix, route) {
+		t.Fatalf("the regression of the fix is %v", fix.GetRegression())
+	}
+	if got := rollback.AdviseAfterRegression(w.state, fix).Command(); got != "skep rollback shop 1" {
+		t.Errorf("the advice is %q", got)
+	}
+}
+
+func TestLaterMigrationClearsTheRelease(t *testing.T) {
+	for _, migrates := range []bool{false, true} {
+		w := newShop(t)
+		w.release(1000, true)
+		if migrates {
+			w.write(1020, func(tx *store.Tx) error {
+				job := &api.Service{Id: "m", Spec: model.Clone(w.state.Service("s").GetSpec())}
+				job.Spec.Annotations.Name, job.Spec.Mode = "migrate", &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
+				if err := tx.Create(job); err != nil {
+					return err
+				}
+				return history.Record(tx, history.Author{Who: "ci"})
+			})
+		}
+		w.crash(1030)
+		isBlamed := slices.ContainsFunc(evaluate(t, w.input(1040), at(1040)).GetDetails(), func(p *skepv1.Problem) bool {
+			return p.GetChange().GetService() == "web"
+		})
+		if isBlamed == migrates {
+			t.Errorf("with a migration: %t, the release is blamed: %t", migrates, isBlamed)
 		}
 	}
 }

@@ -194,7 +194,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	case volumespec.UsedFormerMount(newest) && e.current(v, newest):
 		s.state, s.reason = gaveUp, e.endOf(newest)
 	case s.last(wanted) == nil && workload.RunsToCompletion(v.GetSpec()) && rollout.CurrentOf(e.State, v).GetAbandoned():
-		s.state, s.reason = gaveUp, e.endOf(newest)+"; "+rollout.AbandonedText(model.NameOf(v))
+		s.state, s.reason = gaveUp, e.endOf(newest)+"; "+e.abandonedText(v)
 	case (exhausted || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, e.endOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):

@@ -168,7 +168,8 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 	for _, code := range []string{problemcode.UpdatePaused, problemcode.UpdateBlocked} {
 		var groups Groups
 		for _, v := range e.services {
-			if v.update.code != code {
+			isAbandoned := v.rollout.GetAbandoned() && v.code != "" // resuming it would run the failed migration again
+			if v.update.code != code || isAbandoned {
 				continue
 			}
 			text := v.update.text

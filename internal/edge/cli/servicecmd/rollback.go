@@ -180,6 +180,9 @@ func (r *rollbackRun) print(answer rollbackAnswer) {
 	case !isService:
 		r.a.Infof("stack %s, %s:", r.name, target)
 		printLines(r.a, answer.GetPlan())
+		if answer.GetPlan().GetSupersedes() {
+			r.a.Infof("this ends the unfinished deployment of %s; a job that it has started runs on", r.name)
+		}
 		return
 	case len(service.GetChanges()) == 0:
 		r.a.Infof("service %s already matches %s", r.name, target)
