@@ -138,7 +138,7 @@ services:
     volumes: ["data:/data"]
     deploy:
       placement: {constraints: [node.hostname==%s]}
-      labels: {skep.backup: %q, skep.backup.before-deploy: "true", skep.backup.before: "touch /tmp/began; sleep 5"}
+      labels: {skep.backup: %q, skep.backup.before-deploy: "true", skep.backup.before: ": >/tmp/began; sleep 5"}
   migrate:
     image: IMAGE
     entrypoint: [sh, -c, 'echo $V >>/data/schema']
@@ -170,10 +170,10 @@ func TestBackupBeforeLargeStack(t *testing.T) {
 	f.Write(t, "compose.yaml", largeStack(other))
 	onOther := "export SKEP_HOST=unix://" + s.Node(t, other).Socket + "\n"
 	const deploy, schema = "skep deploy --name shop --wait --resolve-image never", "skep exec shop_db cat /data/schema | xargs"
-	f.Sh(t, onOther+"V=1 "+deploy+"; skep exec shop_db rm -f /tmp/began")
+	f.Sh(t, onOther+"V=1 "+deploy)
 
 	f.Sh(t, onOther+"V=2 "+deploy+` >output 2>&1 &
-		for _ in $(seq 300); do skep exec shop_db test -e /tmp/began && kill -KILL $! && exit; sleep 0.2; done; cat output; exit 1`)
+		for _ in $(seq 300); do skep exec shop_db cat /tmp/began && kill -KILL $! && exit; sleep 0.2; done; cat output; exit 1`)
 	s.Dev(t, "kill", leader)
 	var record string
 	harness.Eventually(t, 3*time.Minute, "the deployment has succeeded", func() (err error) {

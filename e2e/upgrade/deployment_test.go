@@ -14,7 +14,7 @@ services:
   migrate:
     image: IMAGE
     entrypoint: [sh, -c, 'until [ -e /tmp/open ]; do sleep 1; done']
-    deploy: {mode: replicated-job}
+    deploy: {mode: replicated-job, placement: {constraints: [node.hostname==m1]}}
   web:
     image: IMAGE
     depends_on: {migrate: {condition: service_completed_successfully}}
@@ -30,7 +30,11 @@ func deploymentScenario(t *testing.T, s *servers) scenario {
 	project := s.newProject(t)
 	project.Write(t, "compose.yaml", flightStack)
 	project.Want(t, withClient(s.old, startAndLeave), "created service flight_migrate")
-	project.Sh(t, "for _ in $(seq 60); do skep exec flight_migrate true && exit; sleep 1; done; exit 1")
+	var container string
+	harness.Eventually(t, time.Minute, "the migration runs", func() error {
+		container = s.Docker(t, "m1", "ps", "--format", "{{.Names}}", "--filter", "name=flight_migrate")
+		return harness.Contains(container, "flight_migrate")
+	})
 	repair := func(t *testing.T) {
 		harness.Eventually(t, time.Minute, "the deployment is interrupted", func() error {
 			out, err := s.Skep(t, "m1", "deployments", "flight", "last")
@@ -43,7 +47,7 @@ func deploymentScenario(t *testing.T, s *servers) scenario {
 		project.Want(t, startAndLeave, "unchanged service flight_migrate")
 	}
 	upgraded := func(t *testing.T) {
-		project.Sh(t, "skep exec flight_migrate touch /tmp/open")
+		s.Docker(t, "m1", "exec", container, "sh", "-c", ": >/tmp/open")
 		harness.Eventually(t, time.Minute, "the deployment has succeeded", func() error {
 			out, err := s.Skep(t, "m1", "deployments", "flight", "last")
 			if err != nil || !strings.Contains(out, ": deployed after") {

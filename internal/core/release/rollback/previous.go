@@ -39,6 +39,7 @@ func (sc *scope) planPrevious() (*Plan, error) {
 		}
 	}
 	sc.keepAll(plan, targets)
+	slices.SortStableFunc(plan.Kept, func(a, b *skepv1.KeptService) int { return strings.Compare(a.GetName(), b.GetName()) })
 	return plan, nil
 }
 
