@@ -140,7 +140,7 @@ func (r *runner) apply(ctx context.Context, plan *deployplan.Plan) error {
 		refusal, err := r.commit(ctx, plan)
 		if refusal != nil {
 			r.view.Refusal = &deployplan.Refusal{Err: refusal}
-			return nil
+			return nil //nolint:nilerr // the next decision handles it
 		}
 		if err != nil {
 			return err

@@ -78,8 +78,10 @@ func (f *follower) watch(ctx context.Context) iter.Seq2[*skepv1.GetDeploymentRes
 
 // read returns the current state of the deployment, or nil.
 func (f *follower) read(ctx context.Context) *skepv1.GetDeploymentResponse {
-	for resp := range f.watch(ctx) {
-		return resp
+	for resp, err := range f.watch(ctx) {
+		if err == nil {
+			return resp
+		}
 	}
 	return nil
 }

@@ -30,11 +30,6 @@ const (
 	maxDataChanges = 20
 )
 
-// DataChangeOf returns the change that a deployment has recorded, or nil.
-func DataChangeOf(s *store.Snapshot, run *skepv1.Deployment) *skepv1.DataChange {
-	return changeOf(Histories().Get(s, run.GetStack()), run.GetId())
-}
-
 func changeOf(h *skepv1.DeploymentHistory, deploymentID string) *skepv1.DataChange {
 	for _, c := range h.GetDataChanges() {
 		if c.GetDeploymentId() == deploymentID {

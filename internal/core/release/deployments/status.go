@@ -22,9 +22,10 @@ import (
 const (
 	// Max bounds the running and failed deployments of a swarm.
 	Max = 100
-	// MaxServices and MaxBytes bound the services of one deployment, and their definitions.
+	// MaxServices bounds the services of one deployment.
 	MaxServices = 1000
-	MaxBytes    = 3 << 20
+	// MaxBytes bounds their definitions together.
+	MaxBytes = 3 << 20
 	// MaxMessage is the number of characters that the message of a deployment may have.
 	MaxMessage = 200
 )

@@ -61,6 +61,7 @@ import (
 //	refuse KIND COUNT            the next writes fail as denied, invalid or unavailable
 //	show                         prints the images of the services
 func TestStories(t *testing.T) {
+	t.Parallel()
 	files, _ := filepath.Glob("testdata/*.txt")
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -337,11 +338,12 @@ func nextStatus(t *api.Task) *api.TaskStatus {
 	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
 		next.State = api.TaskState_STARTING
 	case state == api.TaskState_STARTING && (image == "crash" || image == "oom"):
-		exit, text := lifecycle.Exit{Code: 1}, ""
+		exit := lifecycle.Exit{Code: 1}
 		if image == "oom" {
 			exit = lifecycle.Exit{Code: 137, OOMKilled: true}
 		}
-		next.State, text = exit.Status()
+		state, text := exit.Status()
+		next.State = state
 		reason.SetError(next, text, exit.Reason())
 	case state == api.TaskState_STARTING && image != "sick" && (image != "slow" || time.Since(model.StatusTime(t)) >= time.Minute):
 		next.State = api.TaskState_RUNNING

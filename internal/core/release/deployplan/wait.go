@@ -88,7 +88,7 @@ func (d *decision) observe(w wait) *wait {
 	return &w
 }
 
-// endWait forgets the current wait, so that the next one begins anew.
+// endWait forgets the current wait, so that the next one gets a new deadline.
 func (d *decision) endWait() { d.memory.wait, d.plan.Wake = nil, time.Time{} }
 
 // judge returns a watch after another observation.
