@@ -36,7 +36,7 @@ var rolloutMutants = []mutant{
 	{"failed slots first", "which has failed", []edit{{"core/task/orch/retry.go", "return s.running() && (", "return false && ("}}},
 	{"stable target", "the automatic rollback has chosen", []edit{
 		{"control/versions/replace.go", "(same || !displacesPrevious(record, s, sameTemplate))", "same"},
-		{"core/task/orch/rollout.go", " || w.rollouts.GetPrevious() == rollout.VerdictFailed", ""},
+		{"core/task/orch/rollout.go", " && w.rollouts.GetPrevious() != rollout.VerdictFailed", ""},
 	}},
 	{"secrets in use", "which was removed", []edit{
 		{"control/versions/references.go", "	if len(users) == 0 {\n		return nil", "	if true {\n		return nil"},
