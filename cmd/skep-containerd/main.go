@@ -28,7 +28,7 @@ func main() {
 	}
 	diff.RegisterProcessor(compressedLayers)
 	go memory.Spare(context.Background())
-	if err := command.App().Run(os.Args); err != nil {
+	if err := command.App().Run(context.Background(), os.Args); err != nil {
 		fmt.Fprintln(os.Stderr, "skep-containerd: "+err.Error())
 		os.Exit(1)
 	}

@@ -1,6 +1,6 @@
 module github.com/skep-dev/skep/tools/docker-tests
 
-go 1.26.3
+go 1.27.0
 
 require (
 	github.com/Microsoft/go-winio v0.6.3-0.20251027160822-ad3df93bed29 // indirect

@@ -10,6 +10,8 @@ import (
 	sandboxapi "github.com/containerd/containerd/api/runtime/sandbox/v1"
 	"github.com/containerd/containerd/api/types"
 	"github.com/containerd/containerd/v2/pkg/shutdown"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/errdefs/pkg/errgrpc"
 	"github.com/containerd/ttrpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -95,4 +97,9 @@ func (s *sandbox) ShutdownSandbox(context.Context, *sandboxapi.ShutdownSandboxRe
 
 func (s *sandbox) SandboxMetrics(context.Context, *sandboxapi.SandboxMetricsRequest) (*sandboxapi.SandboxMetricsResponse, error) {
 	return &sandboxapi.SandboxMetricsResponse{}, nil
+}
+
+// UpdateSandbox is optional, and a sandbox has nothing to update.
+func (s *sandbox) UpdateSandbox(context.Context, *sandboxapi.UpdateSandboxRequest) (*sandboxapi.UpdateSandboxResponse, error) {
+	return nil, errgrpc.ToGRPC(errdefs.ErrNotImplemented)
 }
