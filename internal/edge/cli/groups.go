@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // group is a section of the list of commands.
@@ -39,6 +40,7 @@ func arrange(root *cobra.Command) {
 func listCommandsFirst(root *cobra.Command) {
 	usual := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		hideBoolValues(c)
 		if c != root {
 			usual(c, args)
 			return
@@ -56,5 +58,18 @@ func listCommandsFirst(root *cobra.Command) {
 		fmt.Fprintf(&b, "\nFlags:\n%s\n%s\n\nExamples:\n%s\n\nRun `skep COMMAND --help` to read about a command.\n",
 			c.LocalFlags().FlagUsagesWrapped(110), c.Long, c.Example)
 		_, _ = fmt.Fprint(c.OutOrStdout(), b.String()) // a write error cannot be reported
+	})
+}
+
+// plainValue has only the methods of pflag.Value.
+type plainValue struct{ pflag.Value }
+
+// hideBoolValues keeps pflag from printing [=true|false] after each boolean flag of a command.
+func hideBoolValues(c *cobra.Command) {
+	c.InitDefaultHelpFlag()
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() == "bool" {
+			f.Value = plainValue{f.Value}
+		}
 	})
 }

@@ -111,6 +111,7 @@ func hide(f *pflag.Flag) { f.Hidden = true }
 // section returns the text about one command, with a heading of the first level.
 func section(t *testing.T, c *cobra.Command) string {
 	t.Helper()
+	hideBoolValues(c)
 	var b bytes.Buffer
 	if err := doc.GenMarkdownCustom(c, &b, func(string) string { return "" }); err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func hooks(to *[]Hook) func(string) error {
 		if err != nil {
 			return model.Errorf(model.Invalid,
 				`must be a shell command, or a list such as [{"command": ["warm-up", "now"], "user": "root"}] in JSON: %s`,
-				strings.NewReplacer("json: ", "", "Go struct field Hook.", "", "Go value of type ", "").Replace(err.Error()))
+				describeJSONError(err))
 		}
 		for _, h := range read {
 			if len(h.Command) == 0 || h.Command[0] == "" {
@@ -92,4 +92,15 @@ func hooks(to *[]Hook) func(string) error {
 		*to = read
 		return nil
 	}
+}
+
+// describeJSONError returns the text of a decoder's error without the names of Go.
+func describeJSONError(err error) string {
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
+		field := strings.TrimLeft(e.Field, "0123456789.") // the position in the list
+		if field != "" {
+			return "cannot unmarshal " + e.Value + " into " + field + " of type " + e.Type.String()
+		}
+	}
+	return strings.NewReplacer("json: ", "", "Go value of type ", "").Replace(err.Error())
 }

@@ -80,13 +80,15 @@ func line(key string, value pflag.Value) (string, error) {
 		}
 	} else if !slices.Contains([]string{"bool", "duration", "int", "uint", "int64", "uint64"}, value.Type()) {
 		n.Tag = "!!str"
+		if strings.Contains(n.Value, "\n") { // a block would take several lines
+			n.Style = yaml.DoubleQuotedStyle
+		}
 	}
 	data, err := yaml.Marshal(n)
 	if err != nil {
 		return "", fmt.Errorf("write %s: %w", key, err)
 	}
-	text := strings.ReplaceAll(strings.TrimSpace(string(data)), "\n", " ") // a long list is folded
-	return key + ": " + text + "\n", nil
+	return key + ": " + string(data), nil
 }
 
 // wrap breaks text into lines of at most width characters.
