@@ -3,7 +3,7 @@
 # It serves SSH with that key, as the host's and as root's, until standard input is closed.
 set -euo pipefail
 [ $$ = 1 ] # only in a sandbox
-rm -rf /usr/{,local/}bin/skep /root/.docker /root/.ssh /etc/apt/sources.list /etc/apt/sources.list.d/*
+rm -rf /usr/{,local/}bin/skep /root/.{docker,ssh,bashrc,profile,bash_profile} /etc/profile.d/* /etc/apt/sources.list /etc/apt/sources.list.d/*
 echo "127.0.0.1 localhost $FRESH_NAME" >/etc/hosts
 ip link delete eth0 # the test adds the links
 

@@ -2,7 +2,8 @@
 # Turns a sandbox of packaging/fresh.sh into one of the hosts of the guide: host.sh KEY
 # It serves SSH with that key, as the host's and as root's, until standard input is closed.
 set -euo pipefail
-rm -rf /usr/{,local/}bin/{docker,skep} /root/.docker /root/.ssh /etc/apt/sources.list /etc/apt/sources.list.d/*
+[ $$ = 1 ] # only in a sandbox
+rm -rf /usr/{,local/}bin/{docker,skep} /root/.{docker,ssh,bashrc,profile,bash_profile} /etc/profile.d/* /etc/apt/sources.list /etc/apt/sources.list.d/*
 cat >/etc/hosts <<END
 127.0.0.1 localhost
 10.99.0.2 releases.test hooks.test
