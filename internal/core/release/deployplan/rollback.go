@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
@@ -65,7 +66,9 @@ func (d *decision) awaitRollbacks() {
 	names := history.RolledBackFrom(d.State, d.Stack, d.revisions())
 	d.plan.Progress = d.run.GetProgress()
 	if len(names) == 0 {
-		d.end(d.withConsentAdvice(v))
+		if !d.mayStillRollBack() {
+			d.end(d.withConsentAdvice(v))
+		}
 		return
 	}
 	d.noteRolledBack(names)
@@ -78,6 +81,20 @@ func (d *decision) awaitRollbacks() {
 		return
 	}
 	d.end(d.afterRollbacks(v, w, names))
+}
+
+// mayStillRollBack waits for the rollouts whose failure would roll something back, and reports whether one continues. A
+// verdict before their end would advise a step that the leader then takes itself.
+func (d *decision) mayStillRollBack() bool {
+	watches := slices.DeleteFunc(d.watches(), func(one watch) bool {
+		spec := d.State.Service(one.serviceID).GetSpec()
+		return !one.Begun || spec.GetUpdate().GetFailureAction() != api.UpdateConfig_ROLLBACK
+	})
+	if len(watches) == 0 {
+		return false
+	}
+	w := d.observe(wait{key: "rollouts that may roll back", watches: watches, awaitsEach: true})
+	return !w.hasExpired(d.now) && slices.ContainsFunc(w.watches, func(one watch) bool { return one.Verdict.IsOpen() })
 }
 
 // noteRolledBack records which services are being rolled back, and which of their settings stay.
