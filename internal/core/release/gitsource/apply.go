@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -32,11 +33,29 @@ func RequestApply(s *store.Snapshot, r *skepv1.GitRecord) error {
 		return refuse("runs parts of several commits", "skep git sync --force")
 	case now.commit == nil:
 		return refuse("runs no recorded commit of its branch", "skep git sync --force")
+	case len(keptByRollback(s, stack)) > 0:
+		return model.Errorf(model.Precondition, "stack %s runs %s, but a rollback has kept %s, which that commit would remove: "+
+			"push a commit that works, and it is deployed with the variables", stack, now.text, phrase.Few(keptByRollback(s, stack)))
 	default:
 		r.Sync++
 		r.ApplySync, r.ApplyCommit = r.GetSync(), now.commit
 		return nil
 	}
+}
+
+// keptByRollback returns the guards and the services with data that the stack has only because a rollback has kept them.
+func keptByRollback(s *store.Snapshot, stack string) (names []string) {
+	for _, d := range deployments.Summaries(s, stack) {
+		for _, kept := range d.GetKept() {
+			if kept.GetNeedsConsent() && !d.GetAppliesVariables() && !slices.Contains(names, kept.GetName()) {
+				names = append(names, kept.GetName())
+			}
+		}
+		if isOfStack := d.GetRollback().GetService() == ""; d.GetState() == deployments.Deployed && isOfStack {
+			break
+		}
+	}
+	return names
 }
 
 // ApplyRequested reports whether a user waits for the variables to be applied.

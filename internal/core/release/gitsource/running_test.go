@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
@@ -137,5 +138,25 @@ func TestRemovalOfLeftServiceIsNoChangeByHand(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		s.record.Left = &skepv1.LeftServices{Services: []*skepv1.LeftService{{Id: "worker", WasRemoved: true}}}
+	}
+}
+
+// TestApplyDoesNotRemoveKeptGuard has a commit without a password, which runs with the one that a failed commit has added.
+func TestApplyDoesNotRemoveKeptGuard(t *testing.T) {
+	s := newStack(t)
+	s.deploy("Password", false)
+	s.change(func(tx *store.Tx) error {
+		d := deployments.Summaries(tx.Snapshot(), "shop")[0]
+		d.Kept = []*skepv1.KeptService{{Name: "the password of web", NeedsConsent: true}}
+		return deployments.PutSummary(tx, rand.Reader, d)
+	})
+	s.deploy("Broken", false)
+	err := gitsource.RequestApply(s.state.View(), s.record)
+	if err == nil || !strings.Contains(err.Error(), "has kept the password of web") {
+		t.Errorf("after the rollbacks: %v", err)
+	}
+	s.deploy("Fixed", true)
+	if err := gitsource.RequestApply(s.state.View(), s.record); err != nil {
+		t.Errorf("after a commit that works: %v", err)
 	}
 }
