@@ -87,7 +87,8 @@ func (c *caller) checkCommand(ctx context.Context, p *plan, stack, serviceID str
 		return list
 	}
 	if !slices.Equal(replicas(true), replicas(false)) {
-		p.Command, p.Notes = "", append(p.Notes, cell{text("Services that were scaled keep their number of tasks.")})
+		p.Command += " --keep-replicas"
+		p.Notes = append(p.Notes, cell{text("Services that were scaled keep their number of tasks.")})
 	}
 	return nil
 }

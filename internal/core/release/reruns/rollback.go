@@ -31,6 +31,20 @@ func noteRollback(tx *store.Tx, random io.Reader, service *api.Service) error {
 	})
 }
 
+// KeptFor returns the migrations that have completed for newer code than a service has been rolled back to.
+func KeptFor(s *store.Snapshot, service *api.Service) (names []string) {
+	for _, name := range deployments.Histories().Get(s, stackOf(service)).GetReruns() {
+		migration := s.Service(s.IDByName(model.Services, name))
+		if migration == nil || migration.GetId() == service.GetId() || !mayDependOn(s, service, migration) {
+			continue
+		}
+		if rollout.CurrentOf(s, migration).GetPhase() == rollout.Succeeded {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // restoredRelease returns the stack revision that has brought the code to which a service is rolled back. That is zero if
 // it is unknown, or if the rollback has removed the service.
 func restoredRelease(s *store.Snapshot, service *api.Service) (release uint64, isRolledBack bool) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -16,18 +17,23 @@ type Advice struct {
 	// Name is that of a service or a stack.
 	Name     string
 	Revision uint64
-	Secrets  bool
+	// Secrets and KeepsReplicas are as in Request.
+	Secrets, KeepsReplicas bool
 }
 
 // Command returns the command for the rollback, or "".
 func (a Advice) Command() string {
-	switch {
-	case a.Revision == 0:
+	if a.Revision == 0 {
 		return ""
-	case a.Secrets:
-		return fmt.Sprintf("skep rollback %s %d --secrets", a.Name, a.Revision)
 	}
-	return fmt.Sprintf("skep rollback %s %d", a.Name, a.Revision)
+	command := fmt.Sprintf("skep rollback %s %d", a.Name, a.Revision)
+	if a.Secrets {
+		command += " --secrets"
+	}
+	if a.KeepsReplicas {
+		command += " --keep-replicas"
+	}
+	return command
 }
 
 // Advise returns the rollback to recommend for the service or the stack of a request. Its target is before the request's
@@ -43,7 +49,7 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		return Advice{Name: sc.name(), Revision: sc.list[suspect+1].Number}
 	}
 	for at, d := sc.next(max(sc.current, suspect) + 1); at >= 0; at, d = sc.next(at + 1) {
-		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number}
+		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number, KeepsReplicas: sc.undoesScaling(at)}
 		plan := sc.plan(at)
 		if d == otherSpecs && plan.changesSpecs() {
 			return advice
@@ -76,6 +82,14 @@ func AdviseAfterRegression(s *store.Snapshot, d *skepv1.DeploymentSummary) Advic
 		}
 	}
 	return Advice{}
+}
+
+// undoesScaling reports whether a revision has another number of tasks than a service has been scaled to since.
+func (sc *scope) undoesScaling(at int) bool {
+	return slices.ContainsFunc(sc.list[at].Specs, func(then *api.ServiceSpec) bool {
+		name := then.GetAnnotations().GetName()
+		return sc.wasScaledSince(at, name) && model.Replicas(then) != model.Replicas(sc.services[name].GetSpec())
+	})
 }
 
 // isMigration reports whether the scope is a job that the rollback of its stack would keep, because its earlier version

@@ -35,7 +35,7 @@ func RestoreAdvice(s *store.Snapshot, former *api.Secret) string {
 // RestoreCommand returns the command of RestoreAdvice, or "" if none can be pasted as it is.
 func RestoreCommand(s *store.Snapshot, former *api.Secret) string {
 	o := originOf(s, former)
-	if o.label == "" {
+	if !o.isFilled() {
 		return "skep secret rollback " + secretspec.FormerValueOf(former)
 	}
 	if names := o.changed(); len(names) > 0 {
@@ -48,11 +48,11 @@ func RestoreCommand(s *store.Snapshot, former *api.Secret) string {
 func ToRestore(s *store.Snapshot, former *api.Secret) []string { return originOf(s, former).changed() }
 
 // Fills reports whether the secret of a former value gets its value from a variable, with each deployment.
-func Fills(s *store.Snapshot, former *api.Secret) bool { return originOf(s, former).label != "" }
+func Fills(s *store.Snapshot, former *api.Secret) bool { return originOf(s, former).isFilled() }
 
 // origin relates a former value of a secret to the stored variables.
 type origin struct {
-	// label is the variable of the service that the secret fills. It is "" if variables do not decide the secret's value.
+	// label is the variable of the service that the secret fills. It is "" for a secret that the files declare.
 	stack, label string
 	// The values of the secret.
 	current, former string
@@ -76,6 +76,10 @@ func originOf(s *store.Snapshot, former *api.Secret) origin {
 		stored: Records().Get(s, stack),
 	}
 }
+
+// isFilled reports whether variables decide the value of the secret. For one that the files declare with the key
+// environment, only the values show that.
+func (o origin) isFilled() bool { return o.label != "" || len(o.changed())+len(o.undone()) > 0 }
 
 // changed returns the variables whose last change has made the current value of the secret from the former one.
 func (o origin) changed() []string {

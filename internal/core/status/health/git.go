@@ -65,8 +65,12 @@ func variableProblems(e *evaluation) (list []*skepv1.Problem) {
 			Code: problemcode.GitVariablesFailed, Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)}, Stack: stack,
 			DeploymentId: failed.Apply.GetId(), Since: failed.Apply.GetEnded(), Command: "skep env ls " + stack,
 		}
-		p.Text = fmt.Sprintf("stack %s: applying the variables failed: the next commit would use the stored %s of %s, with which "+
-			"no deployment has succeeded. Apply a correction", stack, pick(len(failed.Names), "value", "values"), FewOf(failed.Names))
+		outcome, doubt := "failed", "with which no deployment has succeeded"
+		if failed.Apply.GetState() == deployments.Deployed {
+			outcome, doubt = "was rolled back", "which the rollback has not restored"
+		}
+		p.Text = fmt.Sprintf("stack %s: applying the variables %s: the next commit would use the stored %s of %s, %s. Apply a correction",
+			stack, outcome, pick(len(failed.Names), "value", "values"), FewOf(failed.Names), doubt)
 		if len(failed.Restorable) > 0 {
 			p.Command = "skep env rollback " + stack + " " + strings.Join(failed.Restorable, " ")
 			p.Text += orRun(p.GetCommand())

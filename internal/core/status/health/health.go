@@ -162,6 +162,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	e.degrade(r.GetDetails())
 	r.Details = e.attachToNodes(e.addRemedies(e.shorten(r.GetDetails())))
 	for _, p := range r.GetDetails() {
+		e.blameMigrations(p)
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 	}
 	r.Details = e.attachToDeployments(r.GetDetails())

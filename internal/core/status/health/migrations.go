@@ -2,6 +2,8 @@ package health
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -34,6 +36,18 @@ func migrationProblems(e *evaluation) (list []*skepv1.Problem) {
 		}
 	}
 	return list
+}
+
+// blameMigrations adds to the problem of a service that a rollback has not repaired which migrations have stayed.
+func (e *evaluation) blameMigrations(p *skepv1.Problem) {
+	codes := []string{problemcode.RouteFailing, problemcode.CrashLoop, problemcode.UpdatePaused}
+	if !slices.Contains(codes, p.GetCode()) || len(p.GetNames()) == 0 || e.serviceNamed(p.GetNames()[0]) == nil {
+		return
+	}
+	if kept := reruns.KeptFor(e.State, e.serviceNamed(p.GetNames()[0]).record); len(kept) > 0 {
+		p.Text = strings.TrimSuffix(p.GetText(), ".") + ". The rollback has not undone " + subject("migration", kept) +
+			", so the earlier code may not fit the data: if so, only a fix or a restore helps"
+	}
 }
 
 // abandonedText says what to do about a job that has stopped with its deployment.

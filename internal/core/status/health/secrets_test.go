@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -82,6 +84,24 @@ func (w *world) problemWith(code string) *skepv1.Problem {
 		}
 	}
 	return nil
+}
+
+// TestFormerValueOfDeclaredSecret has a secret with the key environment, which no label relates to its variable.
+func TestFormerValueOfDeclaredSecret(t *testing.T) {
+	w := withFormerToken(t, "good", "bad", nil)
+	w.write(func(tx *store.Tx) error {
+		declared := proto.CloneOf(w.state.Secret("new"))
+		delete(declared.GetSpec().GetAnnotations().GetLabels(), secretspec.VariableLabel)
+		return tx.Update(declared)
+	})
+	for _, c := range []struct{ stored, want string }{
+		{"OTHER=1", "skep secret rollback " + tokenSecret}, {"PW=good PW=bad", "skep env rollback shop PW"},
+	} {
+		w.setVariables(c.stored)
+		if got := w.problemWith(problemcode.SecretRotationUndone).GetCommand(); got != c.want {
+			t.Errorf("with %s, the advice is %q", c.stored, got)
+		}
+	}
 }
 
 func TestFormerValueOfVariable(t *testing.T) {

@@ -105,7 +105,7 @@ func Decide(v View, now time.Time) Plan {
 	for key, a := range r.GetOpen() {
 		switch {
 		case present[key], limitsOthers(a, v.Clock):
-		case a.GetEvent():
+		case a.GetEvent(), isContinued(key, a, present):
 			delete(r.GetOpen(), key)
 		default:
 			note(key)

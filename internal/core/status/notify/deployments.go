@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -84,6 +85,19 @@ func asRegression(s *store.Snapshot, f Finding, p *skepv1.Problem) Finding {
 	f.Subjects = map[string]string{fmt.Sprintf("%s/%s/%s", p.GetCode(), p.GetStack(), p.GetDeploymentId()): subject}
 	f.Urgent, f.URL = true, pageOf(s, p.GetStack(), p.GetDeploymentId())
 	return f
+}
+
+// isContinued reports whether the problem of an unstable release has ended only because its successor has it now.
+func isContinued(key string, a *skepv1.Announcement, present map[string]bool) bool {
+	if a.GetCode() != problemcode.ReleaseUnstable {
+		return false
+	}
+	for other := range present {
+		if path.Dir(other) == path.Dir(key) { // the code and the stack
+			return true
+		}
+	}
+	return false
 }
 
 // rolledBackBefore returns the deployment whose automatic rollback an outage follows, or nil. Until its verdict, the

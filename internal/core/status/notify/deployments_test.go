@@ -94,6 +94,29 @@ func TestConsequenceIsNotResolved(t *testing.T) {
 	}
 }
 
+// TestUnstableFixResolvesNothing: the outage goes on, although its first release has been replaced.
+func TestUnstableFixResolvesNothing(t *testing.T) {
+	s, target := fixture.NewState(t).View(), &skepv1.NotifyTarget{Name: "ops"}
+	unstable := func(id string) []*skepv1.Problem {
+		return []*skepv1.Problem{{Code: problemcode.ReleaseUnstable, Kind: "service", Names: []string{"shop_web"}, Stack: "shop", DeploymentId: id}}
+	}
+	plan, now := notify.Plan{Record: notify.NewRecord(target, nil)}, time.Now()
+	var got []string
+	for _, problems := range [][]*skepv1.Problem{unstable("bug"), unstable("fix"), unstable("fix"), unstable("fix"), nil, nil} {
+		now = now.Add(2 * notify.Delay)
+		findings := notify.Findings(s, target, problems)
+		plan = notify.Decide(notify.View{Record: plan.Record, Since: plan.Since, Findings: findings, NewID: rand.Text}, now)
+	}
+	for _, message := range plan.Record.GetQueue() {
+		for _, item := range message.GetItems() {
+			got = append(got, item.GetStatus()+" "+item.GetKeys()[0])
+		}
+	}
+	if strings.Join(got, ", ") != "problem release-unstable/shop/bug, problem release-unstable/shop/fix, resolved release-unstable/shop/fix" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestOutageAfterRollback(t *testing.T) {
 	now := time.Now()
 	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(-d)) }

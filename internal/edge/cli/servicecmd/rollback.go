@@ -51,9 +51,9 @@ is the last release that has worked; a restart or a change of the number of task
 that would change nothing fails, and so does one that repeats the last, unless you name a revision.
 
 A rollback returns the image, the settings and the configs. With a revision, it also returns the number of
-tasks. It fails if an image is no longer on any node or in the registry. A stack is rolled back as a whole:
-services added later are removed, and removed ones are recreated. If the swarm rejects any part, nothing is
-changed.
+tasks, unless you give --keep-replicas. It fails if an image is no longer on any node or in the registry. A stack
+is rolled back as a whole: services added later are removed, and removed ones are recreated. If the swarm rejects
+any part, nothing is changed.
 
 It keeps whatever protects or holds data, and names it:
 
@@ -85,6 +85,7 @@ before a migration.`,
 	c.Flags().BoolVar(&r.plan, "plan", false, "show what would change, and change nothing")
 	c.Flags().BoolVar(&r.options.Secrets, "secrets", false, "also restore the values that secrets had")
 	c.Flags().BoolVar(&r.options.Jobs, "jobs", false, "also restore the jobs and migrations of a stack, which runs them")
+	c.Flags().BoolVar(&r.options.KeepReplicas, "keep-replicas", false, "with a revision, keep the number of tasks of services that were scaled")
 	c.Flags().BoolVar(&r.options.Accept, "accept", false, "also return settings that let more clients in, end backups or hide data")
 	c.Flags().BoolVarP(&r.detach, "detach", "d", false, "do not wait until the tasks run")
 	c.Flags().DurationVar(&r.timeout, "timeout", deploy.DefaultTimeout, "give up waiting after this time")
