@@ -59,7 +59,7 @@ func (b *bench) release(ctx context.Context) (err error) {
 		return err
 	}
 	shops := map[string]*shop{
-		skepEngine: {manager: c.nodes[0], deploy: func(...string) [][]string { return [][]string{{c.skep, "deploy"}} }},
+		skepEngine: {manager: c.nodes[0], deploy: func(...string) [][]string { return [][]string{{c.skep, "deploy", "--detach"}} }},
 		dockerEngine: {manager: engines[0], prefix: c.registry + "/", deploy: func(images ...string) (commands [][]string) {
 			for _, image := range images {
 				commands = append(commands, []string{"docker", "push", image})

@@ -86,7 +86,7 @@ func (b *bench) newWebApps(ctx context.Context, c *cluster) (map[string]*webApp,
 	c.undo = append(c.undo, l.close)
 	l.env = append(l.env, "DOCKER_CONFIG="+filepath.Dir(plugins), "DOCKER_HOST=unix://"+own.Socket, "COMPOSE_PROJECT_NAME=webapp")
 	return map[string]*webApp{
-		skepEngine: {l, dir, c.nodes[0].client, [][]string{{c.skep, "deploy"}}},
+		skepEngine: {l, dir, c.nodes[0].client, [][]string{{c.skep, "deploy", "--detach"}}},
 		dockerEngine: {l, dir, engines[0].client, [][]string{
 			{"docker", "buildx", "build", "--tag", image, "."},
 			{"docker", "push", image},

@@ -32,6 +32,9 @@ type DeploymentRequest struct {
 	SkipBackup bool `json:",omitempty"`
 	// SummaryID is the ID under which the caller has called [Client.ReportDeployment], if any.
 	SummaryID string `json:",omitempty"`
+	// GivenVariables names, by the name of a service, the variables whose values its spec has. A later deployment that
+	// lacks one of them needs consent.
+	GivenVariables map[string][]string `json:",omitempty"`
 }
 
 // DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.

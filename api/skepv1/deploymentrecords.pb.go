@@ -50,17 +50,18 @@ const (
 	DeploymentFailure_CODE_WRITE_FAILED               DeploymentFailure_Code = 24
 	DeploymentFailure_CODE_IMAGE_UNKNOWN              DeploymentFailure_Code = 25
 	// A service does not reach its goal.
-	DeploymentFailure_CODE_TASKS_FAIL      DeploymentFailure_Code = 30
-	DeploymentFailure_CODE_TASK_CANNOT_RUN DeploymentFailure_Code = 31
-	DeploymentFailure_CODE_NO_RESTART      DeploymentFailure_Code = 32
-	DeploymentFailure_CODE_UNSCHEDULABLE   DeploymentFailure_Code = 33
-	DeploymentFailure_CODE_NEEDS_CHOICE    DeploymentFailure_Code = 34
-	DeploymentFailure_CODE_STALLED         DeploymentFailure_Code = 35
-	DeploymentFailure_CODE_PAUSED          DeploymentFailure_Code = 36
-	DeploymentFailure_CODE_ROLLED_BACK     DeploymentFailure_Code = 37
-	DeploymentFailure_CODE_REPLACED        DeploymentFailure_Code = 38
-	DeploymentFailure_CODE_TIMED_OUT       DeploymentFailure_Code = 39
-	DeploymentFailure_CODE_ROUTE_REFUSED   DeploymentFailure_Code = 40
+	DeploymentFailure_CODE_TASKS_FAIL        DeploymentFailure_Code = 30
+	DeploymentFailure_CODE_TASK_CANNOT_RUN   DeploymentFailure_Code = 31
+	DeploymentFailure_CODE_NO_RESTART        DeploymentFailure_Code = 32
+	DeploymentFailure_CODE_UNSCHEDULABLE     DeploymentFailure_Code = 33
+	DeploymentFailure_CODE_NEEDS_CHOICE      DeploymentFailure_Code = 34
+	DeploymentFailure_CODE_STALLED           DeploymentFailure_Code = 35
+	DeploymentFailure_CODE_PAUSED            DeploymentFailure_Code = 36
+	DeploymentFailure_CODE_ROLLED_BACK       DeploymentFailure_Code = 37
+	DeploymentFailure_CODE_REPLACED          DeploymentFailure_Code = 38
+	DeploymentFailure_CODE_TIMED_OUT         DeploymentFailure_Code = 39
+	DeploymentFailure_CODE_ROUTE_REFUSED     DeploymentFailure_Code = 40
+	DeploymentFailure_CODE_ROUTE_PORT_CLOSED DeploymentFailure_Code = 41
 	// These follow another failure, and say what has come of it.
 	DeploymentFailure_CODE_DEPENDENT_SKIPPED DeploymentFailure_Code = 50
 	DeploymentFailure_CODE_ROUTES_KEPT       DeploymentFailure_Code = 51
@@ -104,6 +105,7 @@ var (
 		38: "CODE_REPLACED",
 		39: "CODE_TIMED_OUT",
 		40: "CODE_ROUTE_REFUSED",
+		41: "CODE_ROUTE_PORT_CLOSED",
 		50: "CODE_DEPENDENT_SKIPPED",
 		51: "CODE_ROUTES_KEPT",
 		52: "CODE_ALREADY_REMOVED",
@@ -143,6 +145,7 @@ var (
 		"CODE_REPLACED":                   38,
 		"CODE_TIMED_OUT":                  39,
 		"CODE_ROUTE_REFUSED":              40,
+		"CODE_ROUTE_PORT_CLOSED":          41,
 		"CODE_DEPENDENT_SKIPPED":          50,
 		"CODE_ROUTES_KEPT":                51,
 		"CODE_ALREADY_REMOVED":            52,
@@ -290,6 +293,7 @@ type DeploymentHistory struct {
 	ReplacedData []*ReplacedData `protobuf:"bytes,4,rep,name=replaced_data,json=replacedData,proto3" json:"replaced_data,omitempty"`
 	// What the services depend on, according to the deployments that have written them.
 	Dependencies  []*ServiceDependencies `protobuf:"bytes,5,rep,name=dependencies,proto3" json:"dependencies,omitempty"`
+	Variables     *VariableUse           `protobuf:"bytes,6,opt,name=variables,proto3" json:"variables,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +359,13 @@ func (x *DeploymentHistory) GetReplacedData() []*ReplacedData {
 func (x *DeploymentHistory) GetDependencies() []*ServiceDependencies {
 	if x != nil {
 		return x.Dependencies
+	}
+	return nil
+}
+
+func (x *DeploymentHistory) GetVariables() *VariableUse {
+	if x != nil {
+		return x.Variables
 	}
 	return nil
 }
@@ -2036,13 +2047,14 @@ var File_skep_v1_deploymentrecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
-	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"\x9b\x02\n" +
+	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"\xcf\x02\n" +
 	"\x11DeploymentHistory\x128\n" +
 	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\x126\n" +
 	"\fdata_changes\x18\x02 \x03(\v2\x13.skep.v1.DataChangeR\vdataChanges\x12\x16\n" +
 	"\x06reruns\x18\x03 \x03(\tR\x06reruns\x12:\n" +
 	"\rreplaced_data\x18\x04 \x03(\v2\x15.skep.v1.ReplacedDataR\freplacedData\x12@\n" +
-	"\fdependencies\x18\x05 \x03(\v2\x1c.skep.v1.ServiceDependenciesR\fdependencies\"N\n" +
+	"\fdependencies\x18\x05 \x03(\v2\x1c.skep.v1.ServiceDependenciesR\fdependencies\x122\n" +
+	"\tvariables\x18\x06 \x01(\v2\x14.skep.v1.VariableUseR\tvariables\"N\n" +
 	"\x13ServiceDependencies\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1d\n" +
 	"\n" +
@@ -2054,12 +2066,12 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x127\n" +
 	"\tdata_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdataTime\x12\x1a\n" +
-	"\breverted\x18\x04 \x01(\bR\breverted\"\xa4\b\n" +
+	"\breverted\x18\x04 \x01(\bR\breverted\"\xc0\b\n" +
 	"\x11DeploymentFailure\x123\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1f.skep.v1.DeploymentFailure.CodeR\x04code\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12!\n" +
 	"\targuments\x18\x03 \x03(\tB\x03\x80\x01\x01R\targuments\x12+\n" +
-	"\x12node_out_of_memory\x18\x04 \x01(\bR\x0fnodeOutOfMemory\"\xef\x06\n" +
+	"\x12node_out_of_memory\x18\x04 \x01(\bR\x0fnodeOutOfMemory\"\x8b\a\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12CODE_INVALID_FILES\x10\x01\x12\x15\n" +
@@ -2091,6 +2103,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\rCODE_REPLACED\x10&\x12\x12\n" +
 	"\x0eCODE_TIMED_OUT\x10'\x12\x16\n" +
 	"\x12CODE_ROUTE_REFUSED\x10(\x12\x1a\n" +
+	"\x16CODE_ROUTE_PORT_CLOSED\x10)\x12\x1a\n" +
 	"\x16CODE_DEPENDENT_SKIPPED\x102\x12\x14\n" +
 	"\x10CODE_ROUTES_KEPT\x103\x12\x18\n" +
 	"\x14CODE_ALREADY_REMOVED\x104\x12\x15\n" +
@@ -2285,48 +2298,50 @@ var file_skep_v1_deploymentrecords_proto_goTypes = []any{
 	(*GetDeploymentLogRequest)(nil),  // 19: skep.v1.GetDeploymentLogRequest
 	(*GetDeploymentLogResponse)(nil), // 20: skep.v1.GetDeploymentLogResponse
 	(*ReplacedData_Transfer)(nil),    // 21: skep.v1.ReplacedData.Transfer
-	(*timestamppb.Timestamp)(nil),    // 22: google.protobuf.Timestamp
-	(*GitCommit)(nil),                // 23: skep.v1.GitCommit
+	(*VariableUse)(nil),              // 22: skep.v1.VariableUse
+	(*timestamppb.Timestamp)(nil),    // 23: google.protobuf.Timestamp
+	(*GitCommit)(nil),                // 24: skep.v1.GitCommit
 }
 var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
 	10, // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
 	6,  // 1: skep.v1.DeploymentHistory.data_changes:type_name -> skep.v1.DataChange
 	4,  // 2: skep.v1.DeploymentHistory.replaced_data:type_name -> skep.v1.ReplacedData
 	3,  // 3: skep.v1.DeploymentHistory.dependencies:type_name -> skep.v1.ServiceDependencies
-	21, // 4: skep.v1.ReplacedData.transfers:type_name -> skep.v1.ReplacedData.Transfer
-	0,  // 5: skep.v1.DeploymentFailure.code:type_name -> skep.v1.DeploymentFailure.Code
-	22, // 6: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
-	7,  // 7: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
-	22, // 8: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
-	7,  // 9: skep.v1.Runbook.backups:type_name -> skep.v1.DeploymentBackup
-	9,  // 10: skep.v1.Runbook.steps:type_name -> skep.v1.RunbookStep
-	1,  // 11: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
-	23, // 12: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
-	22, // 13: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
-	1,  // 14: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
-	22, // 15: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
-	22, // 16: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
-	13, // 17: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
-	12, // 18: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
-	11, // 19: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
-	7,  // 20: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
-	8,  // 21: skep.v1.DeploymentSummary.runbook:type_name -> skep.v1.Runbook
-	5,  // 22: skep.v1.DeploymentSummary.failure:type_name -> skep.v1.DeploymentFailure
-	22, // 23: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
-	22, // 24: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
-	23, // 25: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
-	1,  // 26: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
-	5,  // 27: skep.v1.ReportDeploymentRequest.failure:type_name -> skep.v1.DeploymentFailure
-	10, // 28: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	10, // 29: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
-	10, // 30: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
-	22, // 31: skep.v1.ReplacedData.Transfer.at:type_name -> google.protobuf.Timestamp
-	22, // 32: skep.v1.ReplacedData.Transfer.data_time:type_name -> google.protobuf.Timestamp
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	22, // 4: skep.v1.DeploymentHistory.variables:type_name -> skep.v1.VariableUse
+	21, // 5: skep.v1.ReplacedData.transfers:type_name -> skep.v1.ReplacedData.Transfer
+	0,  // 6: skep.v1.DeploymentFailure.code:type_name -> skep.v1.DeploymentFailure.Code
+	23, // 7: skep.v1.DataChange.at:type_name -> google.protobuf.Timestamp
+	7,  // 8: skep.v1.DataChange.backups:type_name -> skep.v1.DeploymentBackup
+	23, // 9: skep.v1.DeploymentBackup.time:type_name -> google.protobuf.Timestamp
+	7,  // 10: skep.v1.Runbook.backups:type_name -> skep.v1.DeploymentBackup
+	9,  // 11: skep.v1.Runbook.steps:type_name -> skep.v1.RunbookStep
+	1,  // 12: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
+	24, // 13: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
+	23, // 14: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
+	1,  // 15: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
+	23, // 16: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
+	23, // 17: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
+	13, // 18: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
+	12, // 19: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
+	11, // 20: skep.v1.DeploymentSummary.regression:type_name -> skep.v1.Regression
+	7,  // 21: skep.v1.DeploymentSummary.backups:type_name -> skep.v1.DeploymentBackup
+	8,  // 22: skep.v1.DeploymentSummary.runbook:type_name -> skep.v1.Runbook
+	5,  // 23: skep.v1.DeploymentSummary.failure:type_name -> skep.v1.DeploymentFailure
+	23, // 24: skep.v1.Regression.first_at:type_name -> google.protobuf.Timestamp
+	23, // 25: skep.v1.Regression.last_at:type_name -> google.protobuf.Timestamp
+	24, // 26: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
+	1,  // 27: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
+	5,  // 28: skep.v1.ReportDeploymentRequest.failure:type_name -> skep.v1.DeploymentFailure
+	10, // 29: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	10, // 30: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
+	10, // 31: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
+	23, // 32: skep.v1.ReplacedData.Transfer.at:type_name -> google.protobuf.Timestamp
+	23, // 33: skep.v1.ReplacedData.Transfer.data_time:type_name -> google.protobuf.Timestamp
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deploymentrecords_proto_init() }

@@ -847,9 +847,11 @@ type StartDeploymentRequest struct {
 	// The summary that the client reports to; empty if it has none.
 	SummaryId string `protobuf:"bytes,7,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	// One for each service, in the same order.
-	Definitions   []*ServiceDefinition `protobuf:"bytes,8,rep,name=definitions,proto3" json:"definitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Definitions []*ServiceDefinition `protobuf:"bytes,8,rep,name=definitions,proto3" json:"definitions,omitempty"`
+	// The variables that have given services their settings, by the name of the service.
+	GivenVariables map[string]*VariableNames `protobuf:"bytes,9,rep,name=given_variables,json=givenVariables,proto3" json:"given_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StartDeploymentRequest) Reset() {
@@ -934,6 +936,13 @@ func (x *StartDeploymentRequest) GetSummaryId() string {
 func (x *StartDeploymentRequest) GetDefinitions() []*ServiceDefinition {
 	if x != nil {
 		return x.Definitions
+	}
+	return nil
+}
+
+func (x *StartDeploymentRequest) GetGivenVariables() map[string]*VariableNames {
+	if x != nil {
+		return x.GivenVariables
 	}
 	return nil
 }
@@ -1322,7 +1331,7 @@ var File_skep_v1_deployments_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x14skep/v1/people.proto\"\xe6\x06\n" +
+	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x11skep/v1/git.proto\x1a\x14skep/v1/people.proto\"\xe6\x06\n" +
 	"\n" +
 	"Deployment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -1405,7 +1414,7 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\vconstraints\x18\v \x03(\tR\vconstraints\x12,\n" +
 	"\x12has_failure_action\x18\f \x01(\bR\x10hasFailureAction\x12\x1b\n" +
 	"\x06reason\x18\r \x01(\tB\x03\x80\x01\x01R\x06reasonJ\x04\b\x02\x10\x03R\n" +
-	"definition\"\xc8\x02\n" +
+	"definition\"\x81\x04\n" +
 	"\x16StartDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x126\n" +
 	"\bservices\x18\x02 \x03(\v2\x1a.skep.v1.DeploymentServiceR\bservices\x12\x12\n" +
@@ -1415,7 +1424,11 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\fprotect_jobs\x18\x06 \x01(\bR\vprotectJobs\x12\x1d\n" +
 	"\n" +
 	"summary_id\x18\a \x01(\tR\tsummaryId\x12<\n" +
-	"\vdefinitions\x18\b \x03(\v2\x1a.skep.v1.ServiceDefinitionR\vdefinitions\"\xbc\x01\n" +
+	"\vdefinitions\x18\b \x03(\v2\x1a.skep.v1.ServiceDefinitionR\vdefinitions\x12\\\n" +
+	"\x0fgiven_variables\x18\t \x03(\v23.skep.v1.StartDeploymentRequest.GivenVariablesEntryR\x0egivenVariables\x1aY\n" +
+	"\x13GivenVariablesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.skep.v1.VariableNamesR\x05value:\x028\x01\"\xbc\x01\n" +
 	"\x17StartDeploymentResponse\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x01 \x01(\x04R\traftIndex\x12\x0e\n" +
@@ -1470,7 +1483,7 @@ func file_skep_v1_deployments_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_deployments_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_deployments_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_skep_v1_deployments_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_skep_v1_deployments_proto_goTypes = []any{
 	(Deployment_Phase)(0),                // 0: skep.v1.Deployment.Phase
 	(DeploymentMessage_Kind)(0),          // 1: skep.v1.DeploymentMessage.Kind
@@ -1488,56 +1501,60 @@ var file_skep_v1_deployments_proto_goTypes = []any{
 	(*CancelDeploymentRequest)(nil),      // 13: skep.v1.CancelDeploymentRequest
 	(*CancelDeploymentResponse)(nil),     // 14: skep.v1.CancelDeploymentResponse
 	(*ServiceDefinition_Dependency)(nil), // 15: skep.v1.ServiceDefinition.Dependency
-	(*Person)(nil),                       // 16: skep.v1.Person
-	(*timestamppb.Timestamp)(nil),        // 17: google.protobuf.Timestamp
-	(DeploymentSummary_State)(0),         // 18: skep.v1.DeploymentSummary.State
-	(*DeploymentFailure)(nil),            // 19: skep.v1.DeploymentFailure
-	(*durationpb.Duration)(nil),          // 20: google.protobuf.Duration
-	(*DeploymentSummary)(nil),            // 21: skep.v1.DeploymentSummary
-	(*ReportDeploymentRequest)(nil),      // 22: skep.v1.ReportDeploymentRequest
-	(*ListDeploymentsRequest)(nil),       // 23: skep.v1.ListDeploymentsRequest
-	(*GetDeploymentLogRequest)(nil),      // 24: skep.v1.GetDeploymentLogRequest
-	(*ReportDeploymentResponse)(nil),     // 25: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsResponse)(nil),      // 26: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogResponse)(nil),     // 27: skep.v1.GetDeploymentLogResponse
+	nil,                                  // 16: skep.v1.StartDeploymentRequest.GivenVariablesEntry
+	(*Person)(nil),                       // 17: skep.v1.Person
+	(*timestamppb.Timestamp)(nil),        // 18: google.protobuf.Timestamp
+	(DeploymentSummary_State)(0),         // 19: skep.v1.DeploymentSummary.State
+	(*DeploymentFailure)(nil),            // 20: skep.v1.DeploymentFailure
+	(*durationpb.Duration)(nil),          // 21: google.protobuf.Duration
+	(*DeploymentSummary)(nil),            // 22: skep.v1.DeploymentSummary
+	(*VariableNames)(nil),                // 23: skep.v1.VariableNames
+	(*ReportDeploymentRequest)(nil),      // 24: skep.v1.ReportDeploymentRequest
+	(*ListDeploymentsRequest)(nil),       // 25: skep.v1.ListDeploymentsRequest
+	(*GetDeploymentLogRequest)(nil),      // 26: skep.v1.GetDeploymentLogRequest
+	(*ReportDeploymentResponse)(nil),     // 27: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsResponse)(nil),      // 28: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogResponse)(nil),     // 29: skep.v1.GetDeploymentLogResponse
 }
 var file_skep_v1_deployments_proto_depIdxs = []int32{
-	16, // 0: skep.v1.Deployment.person:type_name -> skep.v1.Person
-	17, // 1: skep.v1.Deployment.started:type_name -> google.protobuf.Timestamp
+	17, // 0: skep.v1.Deployment.person:type_name -> skep.v1.Person
+	18, // 1: skep.v1.Deployment.started:type_name -> google.protobuf.Timestamp
 	8,  // 2: skep.v1.Deployment.services:type_name -> skep.v1.DeploymentService
-	17, // 3: skep.v1.Deployment.ended:type_name -> google.protobuf.Timestamp
+	18, // 3: skep.v1.Deployment.ended:type_name -> google.protobuf.Timestamp
 	6,  // 4: skep.v1.Deployment.options:type_name -> skep.v1.DeploymentOptions
 	7,  // 5: skep.v1.Deployment.messages:type_name -> skep.v1.DeploymentMessage
-	18, // 6: skep.v1.Deployment.stopped:type_name -> skep.v1.DeploymentSummary.State
+	19, // 6: skep.v1.Deployment.stopped:type_name -> skep.v1.DeploymentSummary.State
 	0,  // 7: skep.v1.Deployment.phase:type_name -> skep.v1.Deployment.Phase
-	19, // 8: skep.v1.Deployment.failures:type_name -> skep.v1.DeploymentFailure
+	20, // 8: skep.v1.Deployment.failures:type_name -> skep.v1.DeploymentFailure
 	4,  // 9: skep.v1.DeploymentPart.definitions:type_name -> skep.v1.ServiceDefinition
 	15, // 10: skep.v1.ServiceDefinition.dependencies:type_name -> skep.v1.ServiceDefinition.Dependency
 	2,  // 11: skep.v1.EndedDeployments.deployments:type_name -> skep.v1.Deployment
-	20, // 12: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
+	21, // 12: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
 	1,  // 13: skep.v1.DeploymentMessage.kind:type_name -> skep.v1.DeploymentMessage.Kind
 	8,  // 14: skep.v1.StartDeploymentRequest.services:type_name -> skep.v1.DeploymentService
 	6,  // 15: skep.v1.StartDeploymentRequest.options:type_name -> skep.v1.DeploymentOptions
 	4,  // 16: skep.v1.StartDeploymentRequest.definitions:type_name -> skep.v1.ServiceDefinition
-	2,  // 17: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
-	21, // 18: skep.v1.GetDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	9,  // 19: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
-	11, // 20: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
-	13, // 21: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
-	22, // 22: skep.v1.Deployments.ReportDeployment:input_type -> skep.v1.ReportDeploymentRequest
-	23, // 23: skep.v1.Deployments.ListDeployments:input_type -> skep.v1.ListDeploymentsRequest
-	24, // 24: skep.v1.Deployments.GetDeploymentLog:input_type -> skep.v1.GetDeploymentLogRequest
-	10, // 25: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
-	12, // 26: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
-	14, // 27: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
-	25, // 28: skep.v1.Deployments.ReportDeployment:output_type -> skep.v1.ReportDeploymentResponse
-	26, // 29: skep.v1.Deployments.ListDeployments:output_type -> skep.v1.ListDeploymentsResponse
-	27, // 30: skep.v1.Deployments.GetDeploymentLog:output_type -> skep.v1.GetDeploymentLogResponse
-	25, // [25:31] is the sub-list for method output_type
-	19, // [19:25] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 17: skep.v1.StartDeploymentRequest.given_variables:type_name -> skep.v1.StartDeploymentRequest.GivenVariablesEntry
+	2,  // 18: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
+	22, // 19: skep.v1.GetDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	23, // 20: skep.v1.StartDeploymentRequest.GivenVariablesEntry.value:type_name -> skep.v1.VariableNames
+	9,  // 21: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
+	11, // 22: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
+	13, // 23: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
+	24, // 24: skep.v1.Deployments.ReportDeployment:input_type -> skep.v1.ReportDeploymentRequest
+	25, // 25: skep.v1.Deployments.ListDeployments:input_type -> skep.v1.ListDeploymentsRequest
+	26, // 26: skep.v1.Deployments.GetDeploymentLog:input_type -> skep.v1.GetDeploymentLogRequest
+	10, // 27: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
+	12, // 28: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
+	14, // 29: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
+	27, // 30: skep.v1.Deployments.ReportDeployment:output_type -> skep.v1.ReportDeploymentResponse
+	28, // 31: skep.v1.Deployments.ListDeployments:output_type -> skep.v1.ListDeploymentsResponse
+	29, // 32: skep.v1.Deployments.GetDeploymentLog:output_type -> skep.v1.GetDeploymentLogResponse
+	27, // [27:33] is the sub-list for method output_type
+	21, // [21:27] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deployments_proto_init() }
@@ -1547,6 +1564,7 @@ func file_skep_v1_deployments_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_deploymentrecords_proto_init()
+	file_skep_v1_git_proto_init()
 	file_skep_v1_people_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1554,7 +1572,7 @@ func file_skep_v1_deployments_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deployments_proto_rawDesc), len(file_skep_v1_deployments_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

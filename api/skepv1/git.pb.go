@@ -37,7 +37,7 @@ const (
 	GitStatus_FAILED GitStatus_State = 3
 	// The deployment ended without a verdict on the commit, and is tried again.
 	GitStatus_RETRYING GitStatus_State = 4
-	// The commit would hide data, and nothing was changed. It is deployed once an operator accepts it.
+	// The commit needs consent, and nothing was changed. It is deployed once an operator accepts it.
 	GitStatus_HELD GitStatus_State = 5
 	// The deployment cannot begin yet, such as for lack of an image, and is tried again.
 	GitStatus_WAITING GitStatus_State = 6
@@ -365,7 +365,7 @@ type GitRecord struct {
 	Sync       uint64     `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
 	ForcedSync uint64     `protobuf:"varint,8,opt,name=forced_sync,json=forcedSync,proto3" json:"forced_sync,omitempty"`
 	Status     *GitStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
-	// Hold the commits that would hide data.
+	// Hold the commits that need consent.
 	Hold bool `protobuf:"varint,10,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Identifies the held content that an operator has accepted, until it is deployed.
 	Accepted string `protobuf:"bytes,11,opt,name=accepted,proto3" json:"accepted,omitempty"`
@@ -1246,7 +1246,7 @@ type GitInfo struct {
 	// The name of the job, and why it does not run, if so.
 	Job      string `protobuf:"bytes,9,opt,name=job,proto3" json:"job,omitempty"`
 	JobError string `protobuf:"bytes,10,opt,name=job_error,json=jobError,proto3" json:"job_error,omitempty"`
-	// True if commits that would hide data are held.
+	// True if commits that need consent are held.
 	Hold bool `protobuf:"varint,11,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The last request for a plan. It is complete once status.plan.request has reached it.
 	PlanRequest uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
@@ -1906,7 +1906,7 @@ type ControlGitRequest struct {
 	Accept bool `protobuf:"varint,3,opt,name=accept,proto3" json:"accept,omitempty"`
 	// Request a plan, in place of the action.
 	Plan bool `protobuf:"varint,4,opt,name=plan,proto3" json:"plan,omitempty"`
-	// Change whether commits that would hide data are held, in place of the action.
+	// Change whether commits that need consent are held, in place of the action.
 	Hold ControlGitRequest_Hold `protobuf:"varint,5,opt,name=hold,proto3,enum=skep.v1.ControlGitRequest_Hold" json:"hold,omitempty"`
 	// Deploy the commit that runs with the current variables, in place of the action.
 	ApplyVariables bool `protobuf:"varint,6,opt,name=apply_variables,json=applyVariables,proto3" json:"apply_variables,omitempty"`
@@ -2447,7 +2447,9 @@ type ListVariablesResponse struct {
 	// With for_deployment: the feature level of the swarm.
 	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
 	// With for_deployment: the services of the returned stacks.
-	Services      []*ServiceEnvironment `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	Services []*ServiceEnvironment `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
+	// With for_deployment, and for one stack.
+	Use           *VariableUse `protobuf:"bytes,5,opt,name=use,proto3" json:"use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2510,6 +2512,112 @@ func (x *ListVariablesResponse) GetServices() []*ServiceEnvironment {
 	return nil
 }
 
+func (x *ListVariablesResponse) GetUse() *VariableUse {
+	if x != nil {
+		return x.Use
+	}
+	return nil
+}
+
+// VariableUse says which variables have given the services of a stack their settings. It has no values.
+type VariableUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By the name of the service. One that was last deployed before Skep 1.3.0 has no entry.
+	Given map[string]*VariableNames `protobuf:"bytes,1,rep,name=given,proto3" json:"given,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The stored variables that were removed since the last deployment.
+	Removed       []string `protobuf:"bytes,2,rep,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VariableUse) Reset() {
+	*x = VariableUse{}
+	mi := &file_skep_v1_git_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VariableUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VariableUse) ProtoMessage() {}
+
+func (x *VariableUse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VariableUse.ProtoReflect.Descriptor instead.
+func (*VariableUse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *VariableUse) GetGiven() map[string]*VariableNames {
+	if x != nil {
+		return x.Given
+	}
+	return nil
+}
+
+func (x *VariableUse) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+type VariableNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VariableNames) Reset() {
+	*x = VariableNames{}
+	mi := &file_skep_v1_git_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VariableNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VariableNames) ProtoMessage() {}
+
+func (x *VariableNames) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VariableNames.ProtoReflect.Descriptor instead.
+func (*VariableNames) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *VariableNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // ServiceEnvironment has the environment of a deployed service.
 type ServiceEnvironment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2525,7 +2633,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[29]
+	mi := &file_skep_v1_git_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2645,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[29]
+	mi := &file_skep_v1_git_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2658,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{29}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -2594,7 +2702,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[30]
+	mi := &file_skep_v1_git_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2714,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[30]
+	mi := &file_skep_v1_git_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2727,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{30}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -2662,7 +2770,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[31]
+	mi := &file_skep_v1_git_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2782,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[31]
+	mi := &file_skep_v1_git_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2795,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{31}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -2941,12 +3049,22 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x0foverrides_admin\x18\x03 \x01(\bR\x0eoverridesAdmin\"S\n" +
 	"\x14ListVariablesRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12%\n" +
-	"\x0efor_deployment\x18\x02 \x01(\bR\rforDeployment\"\xad\x01\n" +
+	"\x0efor_deployment\x18\x02 \x01(\bR\rforDeployment\"\xd5\x01\n" +
 	"\x15ListVariablesResponse\x12/\n" +
 	"\x06stacks\x18\x01 \x03(\v2\x17.skep.v1.StackVariablesR\x06stacks\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\rR\x05level\x127\n" +
-	"\bservices\x18\x04 \x03(\v2\x1b.skep.v1.ServiceEnvironmentR\bservices\"z\n" +
+	"\bservices\x18\x04 \x03(\v2\x1b.skep.v1.ServiceEnvironmentR\bservices\x12&\n" +
+	"\x03use\x18\x05 \x01(\v2\x14.skep.v1.VariableUseR\x03use\"\xb0\x01\n" +
+	"\vVariableUse\x125\n" +
+	"\x05given\x18\x01 \x03(\v2\x1f.skep.v1.VariableUse.GivenEntryR\x05given\x12\x18\n" +
+	"\aremoved\x18\x02 \x03(\tR\aremoved\x1aP\n" +
+	"\n" +
+	"GivenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.skep.v1.VariableNamesR\x05value:\x028\x01\"%\n" +
+	"\rVariableNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"z\n" +
 	"\x12ServiceEnvironment\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x15\n" +
@@ -3001,7 +3119,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -3035,22 +3153,25 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*VariableAuthor)(nil),        // 29: skep.v1.VariableAuthor
 	(*ListVariablesRequest)(nil),  // 30: skep.v1.ListVariablesRequest
 	(*ListVariablesResponse)(nil), // 31: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 32: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 33: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 34: skep.v1.SetVariablesResponse
-	nil,                           // 35: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 36: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 37: skep.v1.StackVariables.PreviousEntry
-	nil,                           // 38: skep.v1.StackVariables.ChangesEntry
-	nil,                           // 39: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 40: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
-	(*Warning)(nil),               // 42: skep.v1.Warning
-	(*StackGrant)(nil),            // 43: skep.v1.StackGrant
+	(*VariableUse)(nil),           // 32: skep.v1.VariableUse
+	(*VariableNames)(nil),         // 33: skep.v1.VariableNames
+	(*ServiceEnvironment)(nil),    // 34: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 35: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 36: skep.v1.SetVariablesResponse
+	nil,                           // 37: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 38: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 39: skep.v1.StackVariables.PreviousEntry
+	nil,                           // 40: skep.v1.StackVariables.ChangesEntry
+	nil,                           // 41: skep.v1.VariableUse.GivenEntry
+	nil,                           // 42: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 43: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 44: google.protobuf.Timestamp
+	(*Warning)(nil),               // 45: skep.v1.Warning
+	(*StackGrant)(nil),            // 46: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	40, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	40, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	43, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	43, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	8,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
 	7,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
@@ -3060,14 +3181,14 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	7,  // 8: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
 	7,  // 9: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 10: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	41, // 11: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	42, // 12: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	44, // 11: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	45, // 12: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
 	7,  // 13: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
 	10, // 14: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
 	9,  // 15: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
 	7,  // 16: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	42, // 17: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	43, // 18: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	45, // 17: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	46, // 18: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
 	4,  // 19: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
 	3,  // 20: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
 	8,  // 21: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
@@ -3076,43 +3197,46 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	1,  // 24: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
 	2,  // 25: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
 	8,  // 26: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	35, // 27: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	36, // 28: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	37, // 29: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
-	38, // 30: skep.v1.StackVariables.changes:type_name -> skep.v1.StackVariables.ChangesEntry
-	41, // 31: skep.v1.VariableChange.at:type_name -> google.protobuf.Timestamp
+	37, // 27: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	38, // 28: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	39, // 29: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
+	40, // 30: skep.v1.StackVariables.changes:type_name -> skep.v1.StackVariables.ChangesEntry
+	44, // 31: skep.v1.VariableChange.at:type_name -> google.protobuf.Timestamp
 	29, // 32: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
 	26, // 33: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	32, // 34: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	39, // 35: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	29, // 36: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	28, // 37: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
-	27, // 38: skep.v1.StackVariables.ChangesEntry.value:type_name -> skep.v1.VariableChange
-	13, // 39: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	15, // 40: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	16, // 41: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
-	21, // 42: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	23, // 43: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	17, // 44: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	19, // 45: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	24, // 46: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	30, // 47: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	33, // 48: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	14, // 49: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	12, // 50: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	12, // 51: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
-	22, // 52: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	12, // 53: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	18, // 54: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	20, // 55: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	25, // 56: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	31, // 57: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	34, // 58: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	49, // [49:59] is the sub-list for method output_type
-	39, // [39:49] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	34, // 34: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	32, // 35: skep.v1.ListVariablesResponse.use:type_name -> skep.v1.VariableUse
+	41, // 36: skep.v1.VariableUse.given:type_name -> skep.v1.VariableUse.GivenEntry
+	42, // 37: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	29, // 38: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	28, // 39: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	27, // 40: skep.v1.StackVariables.ChangesEntry.value:type_name -> skep.v1.VariableChange
+	33, // 41: skep.v1.VariableUse.GivenEntry.value:type_name -> skep.v1.VariableNames
+	13, // 42: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	15, // 43: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	16, // 44: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
+	21, // 45: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	23, // 46: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	17, // 47: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	19, // 48: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	24, // 49: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	30, // 50: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	35, // 51: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	14, // 52: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	12, // 53: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	12, // 54: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
+	22, // 55: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	12, // 56: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	18, // 57: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	20, // 58: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	25, // 59: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	31, // 60: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	36, // 61: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	52, // [52:62] is the sub-list for method output_type
+	42, // [42:52] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -3131,7 +3255,7 @@ func file_skep_v1_git_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -35,10 +35,10 @@ func TestRecordsOfCommands(t *testing.T) {
 	const marker = "marker-4711-value"
 	f.Write(t, "compose.yaml", recorded, "Dockerfile", recordedDockerfile, ".env", "TOKEN="+marker,
 		"build", "true", "migration", "true", "release", "exec sleep 9999")
-	const deploy, follow = "skep deploy --name shop -m ", "skep deployments shop last --follow"
+	const deploy, follow = "skep deploy --detach --name shop -m ", "skep deployments shop last --follow"
 	f.Sh(t, deploy+"first")
 	f.Want(t, follow, "building with <TOKEN>", "created service shop_web", "first, by root (skep): deployed after")
-	f.Want(t, deploy+"same --wait; skep deployments shop", "unchanged")
+	f.Want(t, deploy+"same --detach=false; skep deployments shop", "unchanged")
 
 	f.Write(t, "build", "echo no such package; false")
 	f.WantFailure(t, deploy+"unbuildable")

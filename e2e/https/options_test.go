@@ -212,7 +212,7 @@ func (o *optionSwarm) restrictedUser(t *testing.T) {
 	deploy := func(user *harness.Operator, stack, command, labels string) {
 		p := o.NewProject(t, stack, fmt.Sprintf("services: {web: {image: IMAGE, command: [%s], deploy: {labels: {skep.https: %s.test, %s}}}}",
 			command, stack, labels))
-		if out, err := user.Skep("deploy", "--resolve-image", "never", "--name", stack, filepath.Join(p.Dir, "compose.yaml")); err != nil {
+		if out, err := user.Skep("deploy", "-d", "--resolve-image", "never", "--name", stack, filepath.Join(p.Dir, "compose.yaml")); err != nil {
 			t.Fatal(out, err)
 		}
 	}

@@ -111,10 +111,10 @@ func TestRebuildRestartsNothing(t *testing.T) {
 			return s.Docker(t, m, "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", service)
 		}
 		c.build(attested(t, base))
-		skep("deploy", "--name", stack, file)
+		skep("deploy", "-d", "--name", stack, file)
 		first := pinned()
 		for way, deploy := range map[string]func(){
-			"skep deploy":           func() { skep("deploy", "--name", stack, file) },
+			"skep deploy":           func() { skep("deploy", "-d", "--name", stack, file) },
 			"docker stack deploy":   func() { s.Docker(t, m, "stack", "deploy", "-c", file, stack) },
 			"docker service update": func() { s.Docker(t, m, "service", "update", "-d", "--image", c.image, service) },
 		} {
@@ -126,12 +126,12 @@ func TestRebuildRestartsNothing(t *testing.T) {
 		s.Docker(t, m, "service", "update", "-d", "--force", "--image", c.image, service)
 		forced := pinned()
 		c.build(attested(t, changed))
-		if skep("deploy", "--name", stack, file); forced == first || pinned() == forced {
+		if skep("deploy", "-d", "--name", stack, file); forced == first || pinned() == forced {
 			t.Errorf("%s: first %s, forced %s, after a change %s", stack, first, forced, pinned())
 		}
 		if stack == "here" {
 			loadIndex(t, s, w, c.image, attested(t, base))
-			if out := skep("deploy", "--name", stack, file); !strings.Contains(out, "node "+w+" has a newer image called "+c.image) {
+			if out := skep("deploy", "-d", "--name", stack, file); !strings.Contains(out, "node "+w+" has a newer image called "+c.image) {
 				t.Errorf("a newer build on another node: %s", out)
 			}
 		}

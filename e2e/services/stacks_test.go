@@ -60,7 +60,7 @@ func testStacks(t *testing.T, s *harness.Swarm, m string) {
 	docker()
 	before := ids()
 	for range 2 {
-		harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "deploy", "--name", "st", "--resolve-image", "never", file)
+		harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "deploy", "-d", "--name", "st", "--resolve-image", "never", file)
 		if after := ids(); !slices.Equal(before, after) {
 			t.Fatalf("skep deploy replaced tasks: %v became %v", before, after)
 		}
@@ -148,7 +148,7 @@ func testHooks(t *testing.T, s *harness.Swarm, m string) {
 		os.Chmod(notes, 0o666)); err != nil {
 		t.Fatal(err)
 	}
-	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "deploy", "--name", "hooks", "--resolve-image", "never",
+	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "deploy", "-d", "--name", "hooks", "--resolve-image", "never",
 		filepath.Join(dir, "compose.yaml"))
 	s.WantRunning(t, m, "hooks_web", 1, 30*time.Second)
 	harness.Eventually(t, 30*time.Second, "the task with a bad hook reports it", func() error {

@@ -111,7 +111,7 @@ func withoutTheFlag(t *testing.T, admin laptop) {
 	l.must(t, "skep rm asked; "+deployProject+"; skep exec asked_app cat /data/kept; skep rm asked", "which keeps its data", "a setting")
 
 	l = admin.checkout(t, smallProject("warned", mounts))
-	l.must(t, "skep deploy --resolve-image never --copy-files=false", missing)
+	l.must(t, "skep deploy -d --resolve-image never --copy-files=false", missing)
 	l.must(t, deployProject+" --copy-files; skep exec warned_app cat /app.conf", "a setting")
 	l.must(t, "chmod 600 app.conf; "+deployProject+"; skep rm warned", "can still read its earlier content")
 

@@ -35,7 +35,7 @@ func TestSignInAtName(t *testing.T) {
 		fmt.Sprintf(`{"name": "Skep", "confidential_client": true, "redirect_uris": ["%s/callback/%s"]}`, uiOrigin, s.host.Addr))
 	s.Replacer = strings.NewReplacer("example.com", "example.test", "https://git.example.com", gitea.URL+" --ca-file "+gitea.CAFile,
 		"CLIENT_ID", fmt.Sprint(app["client_id"], " --scope groups"))
-	s.Sh(t, fmt.Sprintf(`echo %s >secret.txt; echo 'services: {web: {image: %s, command: pause}}' >compose.yaml; skep deploy --name shop`,
+	s.Sh(t, fmt.Sprintf(`echo %s >secret.txt; echo 'services: {web: {image: %s, command: pause}}' >compose.yaml; skep deploy -d --name shop`,
 		app["client_secret"], testimage.V1))
 	const manual = "docs/operate/web-ui.md"
 	s.Sh(t, s.Commands(t, manual, "Serving it at a name"))

@@ -118,7 +118,7 @@ func (s *routedSwarm) deployments(t *testing.T, p *harness.Project) {
 		}
 		return errors.Join(harness.Contains(out, "autoscaling: 3 replicas within 1..3"), harness.Contains(out, "the target is 2 each"))
 	})
-	p.Must(t, "", "deploy")
+	p.Must(t, "", "deploy -d")
 	s.Docker(t, "m1", "service", "scale", "--detach", "shop_web=2")
 	if out, err := p.Skep(t, "", "scale", "shop_web=2"); err == nil || !strings.Contains(out, "set the label to 2..2") {
 		t.Errorf("skep scale: %v\n%s", err, out)

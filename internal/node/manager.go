@@ -242,7 +242,9 @@ func (r *managerRole) register(m *member) {
 		responses.Run, mover.Run, backups.Run, r.events.Run, status.MarkRegressions,
 	}
 	if m.cfg.server != nil {
-		deployments := deployer.Deployer{State: r.replica, Services: m.cfg.server, Logs: r.deploymentLogs, Progress: progress, Log: r.log}
+		deployments := deployer.Deployer{
+			State: r.replica, Services: m.cfg.server, Logs: r.deploymentLogs, Progress: progress, Observe: status.Observations, Log: r.log,
+		}
 		r.lead = append(r.lead, deployments.Run)
 	}
 }

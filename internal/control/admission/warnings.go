@@ -42,7 +42,6 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []warning.Warning {
 		DataWarnings(old, spec),
 		warning.List(warning.Auth, authWarnings(old, spec)...),
 		warning.List(warning.Volume, volumes.Warnings(s, old, spec)...),
-		warning.List(warning.HostPath, volumes.BindWarnings(s, spec)...),
 		warning.List(warning.HostPath, hostdirs.StaleMounts(spec, eligibleNodes(s, spec))...),
 		warning.List(warning.Placement, globalWarnings(s, old, spec)...),
 		warning.List(warning.Backup, backups.Warnings(s, spec)...),

@@ -40,13 +40,15 @@ type Services interface {
 	WriteService(ctx context.Context, run *skepv1.Deployment, w *deployplan.Write) (warnings []string, err error)
 }
 
-// Deployer runs deployments. All fields but Logs and Progress are required.
+// Deployer runs deployments. All fields but Logs, Progress and Observe are required.
 type Deployer struct {
 	State    replica.State
 	Services Services
 	Logs     *deploylogs.Store
 	Progress *deployprogress.Board
-	Log      *slog.Logger
+	// Observe returns what the nodes report.
+	Observe func() *skepv1.Observations
+	Log     *slog.Logger
 }
 
 // job is a deployment to run, or else an attempt of a client that has not submitted one yet.

@@ -116,6 +116,9 @@ func (r *runner) complete(ctx context.Context) deployplan.View {
 		return v
 	}
 	v.Stack = run.GetStack()
+	if r.Observe != nil && run.GetEnded() != nil {
+		v.Observed = r.Observe()
+	}
 	ctx = wire.WithPrincipal(ctx, run.GetPerson())
 	if v.AccessLost = scope.CheckStack(ctx, s, v.Stack); v.AccessLost == nil {
 		v.Visible, _ = scope.View(ctx, s) // the check has read the same permissions

@@ -66,7 +66,7 @@ func (i *Server) Explain(ctx context.Context, req *skepv1.ExplainRequest) (*skep
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	resp, err := Explain(s, req.GetTarget(), i.observations())
+	resp, err := Explain(s, req.GetTarget(), i.Observations())
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -79,5 +79,5 @@ func (i *Server) Overview(ctx context.Context, _ *skepv1.OverviewRequest) (*skep
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return Overview(ctx, s, i.members, i.observations()), nil
+	return Overview(ctx, s, i.members, i.Observations()), nil
 }

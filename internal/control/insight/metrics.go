@@ -50,7 +50,7 @@ func (m *healthMetrics) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 	}
 	//nolint:forbidigo // a scrape has no context and no user
-	o := Overview(context.Background(), i.state.Unscoped().View(), i.members, i.observations())
+	o := Overview(context.Background(), i.state.Unscoped().View(), i.members, i.Observations())
 	set(m.swarm, 1, o.GetHealth())
 	counts := map[[2]string]uint64{}
 	for _, p := range o.GetDetails() {

@@ -60,10 +60,11 @@ func (i *Server) Report(ctx context.Context, req *skepv1.NodeReport) (*skepv1.Re
 
 // Observe returns the observations of this leader.
 func (i *Server) Observe(context.Context, *skepv1.ObserveRequest) (*skepv1.Observations, error) {
-	return i.observations(), nil
+	return i.Observations(), nil
 }
 
-func (i *Server) observations() *skepv1.Observations {
+// Observations is Observe for the components of this leader.
+func (i *Server) Observations() *skepv1.Observations {
 	var observed *skepv1.Observations
 	i.locked(func() { observed = i.observer.Observations(i.now()) })
 	if i.Autoscaler != nil {

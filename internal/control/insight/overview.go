@@ -34,7 +34,7 @@ func Overview(ctx context.Context, s *store.Snapshot, membership ops.Membership,
 // Problems returns the problems in a snapshot for notifications: with the names of all affected objects, and without
 // the output of containers.
 func (i *Server) Problems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
-	observed := i.observations()
+	observed := i.Observations()
 	return health.Evaluate(health.Input{
 		State: s, Members: i.members.Members(), Voters: i.members.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
 		AllNames: true, OmitOutput: true, OmitNotes: true,

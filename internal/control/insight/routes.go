@@ -18,7 +18,7 @@ func (i *Server) ListRoutes(ctx context.Context, req *skepv1.ListRoutesRequest) 
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	in := health.Input{State: s, Observed: i.observations()}
+	in := health.Input{State: s, Observed: i.Observations()}
 	if req.GetStack() != "" {
 		return health.RoutesOfStack(in, req.GetStack(), i.now()), nil
 	}
@@ -35,7 +35,7 @@ func (i *Server) ExplainRoute(ctx context.Context, req *skepv1.ExplainRouteReque
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return health.ExplainRoute(health.Input{State: s, Observed: i.observations()}, host, path, i.now()), nil
+	return health.ExplainRoute(health.Input{State: s, Observed: i.Observations()}, host, path, i.now()), nil
 }
 
 // routeNotes lists the HTTPS routes of a service, and why others are not served.

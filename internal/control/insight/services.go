@@ -22,7 +22,7 @@ func (i *Server) SummarizeServices(ctx context.Context, req *skepv1.SummarizeSer
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	records, observed := servicesOf(s, req.GetStack()), i.observations()
+	records, observed := servicesOf(s, req.GetStack()), i.Observations()
 	byID := make(map[string]*api.Service, len(records))
 	for _, record := range records {
 		byID[record.GetId()] = record

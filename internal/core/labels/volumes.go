@@ -11,7 +11,7 @@ import (
 // This file checks the labels of the volumes that a service mounts.
 
 func checkCopies(key, value, _ string) error {
-	if value != volumespec.CopiesShared && value != volumespec.CopiesSeparate {
+	if !slices.Contains([]string{volumespec.CopiesShared, volumespec.CopiesSeparate, volumespec.CopiesAuto}, value) {
 		return fmt.Errorf("label %s must be %s or %s, not %.40q", key, volumespec.CopiesShared, volumespec.CopiesSeparate, value)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/status/notify"
 	"github.com/skep-dev/skep/internal/core/status/timeline"
@@ -33,6 +34,18 @@ func protectVolumes(tx *store.Tx, random io.Reader, _ int) (bool, error) {
 		return false, err
 	}
 	return true, announce(tx, random, "", "services now wait for their data (skep volume protect)")
+}
+
+// announceDirectories names the services that a directory now keeps on their node. The leader pins them as it observes
+// their tasks.
+func announceDirectories(tx *store.Tx, random io.Reader, _ int) (bool, error) {
+	const maxNamed = 50
+	names := volumes.DirectoryServices(tx.Snapshot())
+	if len(names) == 0 {
+		return true, nil
+	}
+	return true, announce(tx, random, "", "services that write to a directory now wait for its node, unless they have skep.stay=false: "+
+		phrase.First(maxNamed, names))
 }
 
 // guardGitStacks turns on the safeguards of the connections from before 1.1.0, whose jobs have no level of creation. A

@@ -36,6 +36,7 @@ func steps() []step {
 		notifyDeployments,
 		interruptDeployments,
 		assumeMigrations,
+		announceDirectories,
 	}
 }
 

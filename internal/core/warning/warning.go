@@ -10,11 +10,13 @@ import (
 // Code identifies the kind of a warning.
 type Code string
 
-// The codes of changes after which a service may no longer see its data.
+// The codes of changes that always need consent.
 const (
-	MountRemoved      Code = "mount-removed"
-	MountReplaced     Code = "mount-replaced"
 	VolumeBecomesCopy Code = "volume-becomes-copy"
+	// VariableDefault is for a running service that would lose a value, because its variable is unset.
+	VariableDefault Code = "variable-default"
+	// SeveralWriters is for a volume with one writer, to which several replicas would write.
+	SeveralWriters Code = "several-writers"
 	// InputsDiffer is for a deployment of an imported stack that lacks one of its files, env files or profiles.
 	InputsDiffer Code = "inputs-differ"
 	// DataDiscarded is for the files in an anonymous volume of a service whose backups have an empty volume in their place.
@@ -24,8 +26,10 @@ const (
 	VariableReplaced Code = "variable-replaced"
 )
 
-// The codes of other risks to data and files.
+// The codes of other risks to data and files. Warning.Protected says which need consent.
 const (
+	MountRemoved    Code = "mount-removed"
+	MountReplaced   Code = "mount-replaced"
 	FilesSkipped    Code = "files-skipped"
 	FilesMissing    Code = "files-missing"
 	FileExposed     Code = "file-exposed"
@@ -61,7 +65,6 @@ const (
 const (
 	Note             Code = "note"
 	ServiceLeft      Code = "service-left"
-	VariableDefault  Code = "variable-default"
 	VariableWithheld Code = "variable-withheld"
 	Overlap          Code = "overlap"
 )
@@ -72,7 +75,7 @@ type Warning struct {
 	Text string `json:"text"`
 	// Target is the path in the container, for MountRemoved and MountReplaced.
 	Target string `json:"target,omitempty"`
-	// Protected is set for those if the mount has data, and its service is protected.
+	// Protected is set if the change needs consent, although others with its code may not.
 	Protected bool `json:"protected,omitempty"`
 }
 
@@ -117,14 +120,16 @@ func Filter(list []Warning, matches func(Warning) bool) []Warning {
 	return slices.DeleteFunc(slices.Clone(list), func(w Warning) bool { return !matches(w) })
 }
 
-// HidesData reports whether a service may no longer see data that it has written.
+// HidesData reports whether a deployment changes nothing unless a user accepts the warning. This is the only rule for
+// that: on a terminal, in a script, in git and in the web UI.
 func (w Warning) HidesData() bool {
-	return slices.Contains([]Code{MountRemoved, MountReplaced, VolumeBecomesCopy, InputsDiffer, DataDiscarded, VariableReplaced}, w.Code)
+	always := []Code{VolumeBecomesCopy, VariableDefault, SeveralWriters, InputsDiffer, DataDiscarded, VariableReplaced}
+	return w.Protected || slices.Contains(always, w.Code)
 }
 
 // IsNote reports whether the code is that of a note.
 func (w Warning) IsNote() bool {
-	return slices.Contains([]Code{Note, ServiceLeft, VariableDefault, VariableWithheld, Overlap}, w.Code)
+	return slices.Contains([]Code{Note, ServiceLeft, VariableWithheld, Overlap}, w.Code)
 }
 
 // Message returns the text without the prefix that some have for the terminal.

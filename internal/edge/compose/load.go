@@ -41,7 +41,6 @@ type source struct {
 	spellings spellings
 	heard     *listener
 	gaps      missing
-	defaults  []Default
 	// plain has the stored variables that are known not to be secrets.
 	plain map[string]bool
 }
@@ -94,7 +93,8 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 		service.Overrides = env.overridesOf(stack, service.Key)
 	}
 	env.warnOfExposedSecrets(stack)
-	stack.Defaults, stack.Mask, stack.LogMask = s.defaults, s.mask(stack.Name), s.logMask(stack)
+	env.noteVariables(stack)
+	stack.Mask, stack.LogMask = s.mask(stack.Name), s.logMask(stack)
 	stack.Inputs = s.inputs(o, project)
 	stack.VariableUses = stack.variableUses(project, o, s.stored, env.trace.uses)
 	stack.Notes = slices.Concat(s.gaps.notes(s.heard, project), s.storedNotes(env.trace), notes(found), stack.Notes)
@@ -143,7 +143,7 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 	for i, f := range s.details.ConfigFiles {
 		text := keepHashes(f.Content)
 		s.gaps.look(s.heard, text, s.Environment)
-		s.texts, s.defaults = append(s.texts, string(text)), append(s.defaults, findDefaults(text, s.Environment)...)
+		s.texts = append(s.texts, string(text))
 		if err := checkFile(f.Filename, text, s.dir, map[string]bool{}); err != nil {
 			return err
 		}

@@ -65,8 +65,6 @@ type Stack struct {
 	Files map[string]FileEntry `json:"-"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
-	// Defaults are the places where the default of an unset variable is used.
-	Defaults []Default `json:"-"`
 	// Mask hides the stored values in messages about the stack.
 	Mask variables.Mask `json:",omitzero"`
 	// LogMask hides these in a stored log, and also the values of secrets, environments and build arguments.
@@ -105,6 +103,9 @@ type Service struct {
 	Build *Build `json:",omitempty"`
 	// Pull says when to look for a newer image.
 	Pull PullPolicy `json:",omitzero"`
+	// Given are the sorted variables whose values its settings have, and Unset those that it refers to in vain.
+	Given []string `json:"-"`
+	Unset []Unset  `json:"-"`
 	// LacksDotEnv is set if the project's .env is one of its env files, and is missing.
 	LacksDotEnv bool `json:",omitempty"`
 	// Warnings are about the stored variables in its environment.

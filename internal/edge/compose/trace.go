@@ -84,6 +84,8 @@ type trace struct {
 	looked map[string]bool
 	// removed are the variables that an operator has removed. A reference to one is a use, even if it is unset.
 	removed []string
+	// followsAll makes the uses those of all variables, as markIfUnset names them, in place of the stored ones.
+	followsAll bool
 }
 
 // files returns the uses in compose files that are merged in order. Their relative paths start at dir.
@@ -322,6 +324,9 @@ func (t *trace) lookup(name string, env types.Mapping) (value *string, names []s
 	t.looked[name] = true
 	raw, isSet := env[name]
 	plain, names := untagged(raw)
+	if t.followsAll {
+		names = []string{markIfUnset(name, env)}
+	}
 	if isSet && (plain != "" || !slices.Contains(t.removed, name)) {
 		value = &plain
 	}
@@ -330,17 +335,20 @@ func (t *trace) lookup(name string, env types.Mapping) (value *string, names []s
 
 // substitute interpolates a node that is a string, and returns the stored variables on which it depends.
 func (t *trace) substitute(node any, env types.Mapping) (text string, names []string) {
-	text, _ = node.(string)
-	if !strings.Contains(text, "$") {
-		return text, nil
+	source, _ := node.(string)
+	if !strings.Contains(source, "$") {
+		return source, nil
 	}
-	text, _ = template.Substitute(text, func(name string) (string, bool) { // the loader has reported errors
+	text, _ = template.Substitute(source, func(name string) (string, bool) { // the loader has reported errors
 		value, found := t.lookup(name, env)
 		if names = append(names, found...); value == nil {
 			return "", false
 		}
 		return *value, true
 	})
+	if t.followsAll {
+		names = withoutDefaults(names, source, text, env)
+	}
 	return text, names
 }
 

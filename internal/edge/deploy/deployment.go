@@ -60,7 +60,7 @@ type Options struct {
 	CopyFiles, NoCopyFiles bool
 	// ConfirmCopy, if not nil, is called if the stack needs CopyFiles. It gets a line for each source, and fails to decline.
 	ConfirmCopy func(conversions []string) error
-	// Accept consents to the changes that may hide data. Without it, Check calls AskConsent with a question, or fails if
+	// Accept gives the consent that some changes need. Without it, Check calls AskConsent with a question, or fails if
 	// that is nil.
 	Accept     bool
 	AskConsent func(question string) (bool, error)
@@ -123,8 +123,6 @@ type Deployment struct {
 	projectVolumes []*skepv1.ProjectVolume
 	// imported is the record of an imported stack, or nil. importedNext is to replace it, unless it is nil.
 	imported, importedNext *skepv1.ImportedProject
-	// consents are the changes of the plan that need the user's consent.
-	consents []*skepv1.RequiredConsent
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
 	unchangedFiles map[objectKey]string
 	// kept are the objects that were read before the plan, which leaves them as they are.
@@ -198,14 +196,14 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
-	p.warnOfVariables()
 	for _, s := range p.stack.Services {
+		p.warnOf(s.Warnings...)
 		if err := p.warnOfOverrides(ctx, s); err != nil {
 			return err
 		}
 	}
-	if p.o.DryRun || p.o.Unattended {
-		p.noteDefaults()
+	if err := p.warnOfUnset(ctx); err != nil {
+		return err
 	}
 	if p.o.DryRun {
 		p.noteRestarts()

@@ -64,8 +64,9 @@ func (p *Deployment) checkInputs(ctx context.Context) (err error) {
 	differences := c.differences()
 	if len(differences) > 0 {
 		// It has no value, and a mask would spoil the command.
-		p.addWarning(warning.InputsDiffer, fmt.Sprintf("warning: stack %s was imported with other inputs: this deployment %s. "+
-			"To deploy it as before, run `%s`", p.stack.Name, strings.Join(differences, ", and "), c.advice()))
+		text := fmt.Sprintf("warning: stack %s was imported with other inputs: this deployment %s. To deploy it as before, run `%s`",
+			p.stack.Name, strings.Join(differences, ", and "), c.advice())
+		p.addWarning(warning.Warning{Code: warning.InputsDiffer, Text: text})
 	}
 	if len(p.stack.Inputs.Files) == 0 { // as in the web UI
 		return nil

@@ -20,7 +20,7 @@ import (
 )
 
 // Check fails if the swarm rejects a step of the plan, or if wantID is neither empty nor the plan's id. Otherwise it
-// reports the plan's warnings, and fails with ErrNeedsConsent if the user does not accept those that hide data.
+// reports the plan's warnings, and fails with ErrNeedsConsent if the user does not accept those that need consent.
 func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 	if err := Rejection("deployment", plan); err != nil {
 		return err
@@ -40,9 +40,7 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 			p.warn(warning.ServiceLeft, fmt.Sprintf("note: service %s is not in the files, and keeps running: "+
 				"run `skep rm --service %[1]s`, or repeat your `skep git add` command with --prune", step.GetName()))
 		}
-		for _, w := range warning.OfStep(step) {
-			p.warn(w.Code, w.Text)
-		}
+		p.warnOf(warning.OfStep(step)...)
 	}
 	return p.checkConsent()
 }
@@ -81,7 +79,6 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	}
 	plan.Consents = slices.DeleteFunc(plan.Consents, func(c *skepv1.RequiredConsent) bool { return slices.Contains(p.muted, c.GetText()) })
 	p.maskPlan(plan)
-	p.consents = plan.GetConsents()
 	return plan, nil
 }
 

@@ -127,9 +127,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 			p.report("%s", line)
 		}
 	}
-	for _, w := range plan.Warnings() {
-		p.warn(w.Code, w.Text)
-	}
+	p.warnOf(plan.Warnings()...)
 	p.warn(warning.FileExposed, p.exposedFiles()...)
 	return p.reportAbsent(state, found, created)
 }
@@ -139,7 +137,8 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 func (p *Deployment) dropJudgedWarnings(step *skepv1.PlannedStep) {
 	all := warning.OfStep(step)
 	isJudged := func(w warning.Warning) bool {
-		return p.project != nil && w.HidesData() && p.project.Replaces(step.GetName(), w.Target)
+		isOfMount := w.Code == warning.MountRemoved || w.Code == warning.MountReplaced
+		return p.project != nil && isOfMount && p.project.Replaces(step.GetName(), w.Target)
 	}
 	if judged := warning.Filter(all, isJudged); len(judged) > 0 {
 		p.muted = append(p.muted, warning.Texts(judged)...)

@@ -68,6 +68,9 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		}
 		markDefaults(one)
 		p.addAlias(s, one)
+		if err := p.shareVolumes(ctx, one); err != nil {
+			return err
+		}
 		if err := p.addHostname(ctx, one); err != nil {
 			return err
 		}

@@ -41,8 +41,12 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(0, p.o.Timeout)}
 	req.ProtectJobs, req.SkipBackup, req.Message = p.isCautious(), p.o.SkipBackup, p.o.Message
+	req.GivenVariables = map[string][]string{}
 	for _, s := range p.stack.Services {
 		ready := p.ready[s.Key]
+		if !p.o.KeepImages { // otherwise the files were generated, with values in place of the variables
+			req.GivenVariables[s.Spec.Name] = s.Given
+		}
 		req.Services = append(req.Services, skepclient.DeploymentService{
 			Key: s.Key, Spec: p.specOf(s), After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional,
 			Replaces: ready.replaces, Unchanged: ready.unchanged, Unresolved: ready.unresolved, RegistryAuth: ready.auth, Reason: ready.reason,

@@ -9,55 +9,62 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// ErrNeedsConsent is the error of a deployment that may hide data, and that no user has accepted.
-var ErrNeedsConsent = errors.New("the deployment may hide data, so nothing was changed")
+// ErrNeedsConsent is the error of a change that needs consent, and that no user has accepted.
+var ErrNeedsConsent = errors.New("the change needs consent, so nothing was changed")
 
 // Warnings returns the warnings reported so far.
 func (p *Deployment) Warnings() []warning.Warning { return p.warned }
 
 // warn reports warnings, each text once.
 func (p *Deployment) warn(code warning.Code, texts ...string) {
-	for _, text := range texts {
-		if text = strings.TrimSpace(text); !slices.Contains(p.muted, text) {
-			p.addWarning(code, p.stack.Mask.Text(text))
+	p.warnOf(warning.List(code, texts...)...)
+}
+
+// warnOf is warn for complete warnings.
+func (p *Deployment) warnOf(list ...warning.Warning) {
+	for _, w := range list {
+		w.Text = strings.TrimSpace(w.Text)
+		if !slices.Contains(p.muted, w.Text) {
+			w.Text = p.stack.Mask.Text(w.Text)
+			p.addWarning(w)
 		}
 	}
 }
 
-// addWarning reports a text as it is, unless it has been reported.
-func (p *Deployment) addWarning(code warning.Code, text string) {
-	if !slices.Contains(warning.Texts(p.warned), text) {
-		p.warned = append(p.warned, warning.Warning{Code: code, Text: text})
-		_, _ = fmt.Fprintln(p.o.Err, text) // a write error must not stop the deployment
+// addWarning reports a warning as it is, unless it has been reported. One that needs consent is printed with the question.
+func (p *Deployment) addWarning(w warning.Warning) {
+	if slices.Contains(warning.Texts(p.warned), w.Text) {
+		return
+	}
+	p.warned = append(p.warned, w)
+	if !w.HidesData() || p.o.DryRun {
+		_, _ = fmt.Fprintln(p.o.Err, w.Text) // a write error must not stop the deployment
 	}
 }
 
-// checkConsent fails with ErrNeedsConsent if a warning needs the user's consent, and does not get it.
+// checkConsent prints the warnings that need consent, and fails with ErrNeedsConsent unless they get it.
 func (p *Deployment) checkConsent() error {
-	question := p.consentQuestion()
-	if p.o.Accept || p.o.DryRun || question == "" {
+	list := warning.Filter(p.warned, warning.Warning.HidesData)
+	if len(list) == 0 || p.o.DryRun {
 		return nil
 	}
-	if p.o.AskConsent != nil {
-		if yes, err := p.o.AskConsent(question); yes || err != nil {
+	_, _ = fmt.Fprintln(p.o.Err, warning.Lines(list)) // as above
+	if err := RequireConsent(p.o.Accept, p.o.AskConsent); err != nil {
+		return fmt.Errorf("stack %s: %w", p.stack.Name, err)
+	}
+	return nil
+}
+
+// RequireConsent follows the warnings that need consent. It fails with ErrNeedsConsent unless they are accepted, or the user
+// agrees. ask is nil without a terminal.
+func RequireConsent(isAccepted bool, ask func(question string) (bool, error)) error {
+	if isAccepted {
+		return nil
+	}
+	if ask != nil {
+		if yes, err := ask("Continue anyway?"); yes || err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("stack %s: %w: if the warnings describe what you intend, deploy again with --accept", p.stack.Name, ErrNeedsConsent)
-}
-
-// consentQuestion returns what to ask the user, or "" if the warnings are only to be read.
-func (p *Deployment) consentQuestion() string {
-	has := func(code warning.Code) bool {
-		return slices.ContainsFunc(p.warned, func(w warning.Warning) bool { return w.Code == code })
-	}
-	switch {
-	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), len(p.consents) > 0:
-		return "Tasks will no longer see what they have written there. Deploy?"
-	case has(warning.VariableReplaced):
-		return "Services will get the stored values of these variables. Deploy?"
-	case has(warning.InputsDiffer), p.o.Unattended && slices.ContainsFunc(p.warned, warning.Warning.HidesData):
-		return "Deploy these files, and remember them?"
-	}
-	return ""
+	return fmt.Errorf("%w: follow the advice above, or repeat the command with --accept", ErrNeedsConsent)
 }

@@ -175,8 +175,6 @@ func deployArgs(r deployRequest) []string {
 	}
 	if r.onlyPlans {
 		args = append(args, "--plan")
-	} else {
-		args = append(args, "--wait")
 	}
 	if r.skipBackup {
 		args = append(args, "--skip-backup")

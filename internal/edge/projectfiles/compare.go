@@ -3,6 +3,7 @@ package projectfiles
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -208,6 +209,7 @@ func (p *Plan) matchesSeed(top string) (bool, error) {
 	return p.state.HasSecrets(specs)
 }
 
+// warnOfSkipped names the changes that do not reach a volume. They need consent, unless git ignores the files.
 func (p *Plan) warnOfSkipped(top string, names []string) {
 	if len(names) == 0 {
 		return
@@ -217,9 +219,11 @@ func (p *Plan) warnOfSkipped(top string, names []string) {
 		which = " (" + few(names) + ")"
 	}
 	dir := p.mountedAbove(top, names[0])
-	p.warn(warning.FilesSkipped, "the local files in %s differ from those that the volume %s was filled with, and are not copied%s. "+
-		"Below x-skep.files, add `%s: volume` to keep the server's files, or declare as `copy` what each release must deploy",
-		Shown(dir), p.volumeOf(top), which, Shown(dir))
+	text := fmt.Sprintf("warning: the local files in %s differ from those that the volume %s was filled with, and are not copied%s. "+
+		"Below x-skep.files, add `%[1]s: volume` to keep the server's files, or declare as `copy` what each release must deploy",
+		Shown(dir), p.volumeOf(top), which)
+	hasEdit := slices.ContainsFunc(names, func(name string) bool { return !p.project.ignores(name) })
+	p.warnings = append(p.warnings, warning.Warning{Code: warning.FilesSkipped, Text: text, Protected: hasEdit})
 }
 
 // mountedAbove returns the outermost mounted path of a volume that contains a file, or else its first.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
-	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
@@ -52,19 +51,4 @@ func TestLeaderProtectsMigration(t *testing.T) {
 	}
 	s.wantResult(s.run(next, deploy.Options{Unattended: true, Force: true}), "")
 	s.wantResult(first, "started another one")
-}
-
-func TestPlanNamesVariablesThatFallBack(t *testing.T) {
-	s := newTeams(t)
-	s.wantResult(s.run("{name: shop, services: {db: {image: 'db:2', environment: [PW=hunter2, A=1, B=1]}}}", deploy.Options{}), "")
-	d := s.plannedWith(`
-name: shop
-x-db: &db {image: "db:${TAG-1}"}
-services:
-  db: {<<: *db, environment: ["PW=${PW:-changeme}", "A=${SAME:-1}", "B=$${ESCAPED:-2}", "C=${NEW:-1}"]}
-`, deploy.Options{DryRun: true})
-	got := warning.Texts(warning.Filter(d.Warnings(), func(w warning.Warning) bool { return w.Code == warning.VariableDefault }))
-	if len(got) != 2 || !strings.Contains(got[0], "shop PW=VALUE") || !strings.Contains(got[1], "shop TAG=VALUE") || strings.Contains(got[0], "hunter2") {
-		t.Errorf("got %q", got)
-	}
 }

@@ -68,6 +68,10 @@ func (a *API) startDeployment(
 		req.Services = append(req.Services, service)
 	}
 	req.Digest = digestOf(req)
+	req.GivenVariables = map[string]*skepv1.VariableNames{}
+	for service, names := range body.GivenVariables {
+		req.GivenVariables[service] = &skepv1.VariableNames{Names: names}
+	}
 	resp, err := skepv1.NewDeploymentsClient(leader).StartDeployment(ctx, req)
 	if err == nil {
 		resp.Warnings = slices.Concat(warnings...)

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/task/autoscale"
 	"github.com/skep-dev/skep/internal/core/task/jobs"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -60,7 +61,7 @@ func (c *caller) serviceOf(ctx context.Context, form url.Values, title string) (
 }
 
 // planUpdate completes the plan of an update by asking the swarm what the modified spec in s would change.
-func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*plan, error) {
+func (c *caller) planUpdate(ctx context.Context, form url.Values, s swarm.Service, p *plan) (*plan, error) {
 	answer, err := c.skep.Plan(ctx, skepclient.PlanRequest{Services: []swarm.ServiceSpec{s.Spec}})
 	if err != nil {
 		return p, err
@@ -69,6 +70,7 @@ func (c *caller) planUpdate(ctx context.Context, s swarm.Service, p *plan) (*pla
 		_, err := c.ServiceUpdate(ctx, s.ID, client.ServiceUpdateOptions{Version: s.Version, Spec: s.Spec})
 		return "", err
 	})
+	p.askToAccept(form, answer, nil)
 	return p, nil
 }
 
@@ -121,16 +123,15 @@ func planScale(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err := autoscale.CheckManual(name, s.Spec.Labels, n); err != nil {
 		return p, err
 	}
-	if mode.Replicated != nil {
-		mode.Replicated.Replicas = &n
-	} else {
-		mode.ReplicatedJob.TotalCompletions = &n
+	s.Spec, err = deploy.Scaled(ctx, c.skep, s.Spec, n)
+	if err != nil {
+		return p, err
 	}
 	p.Command = fmt.Sprintf("skep scale %s=%d", name, n)
 	if n == 0 && mode.Replicated != nil {
 		p.Warning = name + " stops until it is scaled up again."
 	}
-	return c.planUpdate(ctx, s, p)
+	return c.planUpdate(ctx, form, s, p)
 }
 
 // planImage gives a service another image.
@@ -149,7 +150,7 @@ func planImage(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		container.Image = image
 	}
 	p.Command = "docker service update --image " + printable.Command(image) + " " + s.Spec.Name
-	return c.planUpdate(ctx, s, p)
+	return c.planUpdate(ctx, form, s, p)
 }
 
 // planRestart replaces the tasks of a service, one after the other as in any update.
@@ -160,7 +161,7 @@ func planRestart(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	}
 	s.Spec.TaskTemplate.ForceUpdate++
 	p.Command = "skep restart " + s.Spec.Name
-	return c.planUpdate(ctx, s, p)
+	return c.planUpdate(ctx, form, s, p)
 }
 
 // rolloutOf returns the current rollout of a service that the caller can see, or nil if this manager does not know it.

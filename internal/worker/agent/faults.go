@@ -112,6 +112,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 	defer tick.Stop()
 	var sent *skepv1.NodeReport
 	var inspected time.Time
+	var checked map[string]bool // the tasks that did not listen at the last inspection
 	for {
 		if time.Since(inspected) > inspectEvery-faultsEvery/2 {
 			inspected = time.Now()
@@ -120,6 +121,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 				return ctx.Err() // the list is incomplete
 			}
 			a.faults.setTasks(found)
+			checked = closedPorts(found)
 		}
 		var routerErr error
 		if a.cfg.Router != nil {
@@ -160,11 +162,35 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
+		case <-a.worker.rerouted: // a deployment that only changes a route waits for the result
+			if a.worker.hasChangedPorts(checked) {
+				inspected = time.Time{}
+			}
 		case <-woken:
 		case <-failed:
 		case <-a.worker.anonymous.added:
 		}
 	}
+}
+
+// closedPorts returns the IDs of the tasks that do not listen at the ports of their routes.
+func closedPorts(faults []*skepv1.TaskFault) map[string]bool {
+	closed := map[string]bool{}
+	for _, f := range faults {
+		closed[f.GetTaskId()] = closed[f.GetTaskId()] || f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING
+	}
+	return closed
+}
+
+// hasChangedPorts reports whether closedPorts would now return other tasks. It costs less than an inspection.
+func (w *worker) hasChangedPorts(closed map[string]bool) bool {
+	for m, task := range w.running() {
+		why := w.notListening(w.routedPorts(m.id), task.GetStatus().GetContainer().GetContainerId())
+		if (why != "") != closed[m.id] {
+			return true
+		}
+	}
+	return false
 }
 
 // taskFaults inspects the containers of the running tasks, and updates their OOM scores.

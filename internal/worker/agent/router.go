@@ -58,6 +58,10 @@ func (w *worker) noteRoutes(u *skepv1.NetworkUpdate) {
 	defer w.mu.Unlock()
 	if u.GetComplete() || u.GetRouted() != nil {
 		w.routed, w.routesKnown = u.GetRouted().GetTasks(), true
+		select {
+		case w.rerouted <- struct{}{}:
+		default:
+		}
 	}
 	for _, id := range u.GetDraining() {
 		if w.tasks[id] != nil {

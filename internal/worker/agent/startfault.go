@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -148,7 +149,7 @@ func (m *managed) awaitHost(task *api.Task) error {
 // stops as soon as this one is prepared, or its volumes tie its slot to this node once they are claimed.
 func (m *managed) checkBeforeCommit(ctx context.Context, task *api.Task) error {
 	replaces := workload.Replaces(task) != "" && task.GetDesiredState() == api.TaskState_READY
-	if !replaces && !volumespec.HasNodeVolume(task.GetSpec()) && !volumespec.Stays(task.GetServiceAnnotations()) {
+	if !replaces && !volumespec.HasNodeVolume(task.GetSpec()) && !volumes.MayBePinned(task) {
 		return nil
 	}
 	if fault := m.w.host.check(ctx); fault != nil {

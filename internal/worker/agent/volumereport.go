@@ -113,13 +113,13 @@ func (a *Agent) sendVolumes(
 	}
 }
 
-// listVolumes returns the named volumes that are on this node's disk.
+// listVolumes returns the named volumes that are on this node's disk, and the directories of tasks that are not.
 func (a *Agent) listVolumes(ctx context.Context) (*skepv1.ReportVolumesRequest, error) {
 	all, err := a.cfg.Engine.ListVolumes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	req := &skepv1.ReportVolumesRequest{Complete: true}
+	req := &skepv1.ReportVolumesRequest{Complete: true, Volumes: a.worker.coverRunning(ctx)}
 	for _, v := range all {
 		if _, anonymous := v.Labels["com.docker.volume.anonymous"]; anonymous {
 			continue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -13,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -40,18 +42,20 @@ func (w *worker) identify(ctx context.Context, task *api.Task) ([]*skepv1.LocalV
 // the leader is unreachable or responds with a reason to wait.
 func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 	globalReader := task.GetSlot() == 0 && task.GetJobIteration() == nil && !volumespec.HasLocalVolume(task.GetSpec())
-	if (!volumespec.HasNodeVolume(task.GetSpec()) || globalReader) && !volumespec.Stays(task.GetServiceAnnotations()) {
+	if (!volumespec.HasNodeVolume(task.GetSpec()) || globalReader) && !volumes.MayBePinned(task) {
 		return nil
 	}
+	networkDirs := m.local.networkDirs(ctx, task, time.Now().Add(examineTimeout))
 	for {
 		list, err := m.w.identify(ctx, task)
 		if err != nil {
 			return err
 		}
-		resp, err := m.w.claim(ctx, &skepv1.ClaimVolumesRequest{TaskId: task.GetId(), Volumes: list})
+		resp, err := m.w.claim(ctx, &skepv1.ClaimVolumesRequest{TaskId: task.GetId(), Volumes: slices.Concat(list, networkDirs)})
 		switch code := status.Code(err); {
 		case code == codes.Unimplemented, err == nil && resp.GetWait() == "": // Docker's managers and older ones keep no records
-			return m.guardVolumes(ctx, task, list)
+			m.guardVolumes(ctx, task)
+			return ctx.Err()
 		case code == codes.FailedPrecondition:
 			return errors.New(status.Convert(err).Message())
 		case err == nil:
@@ -65,18 +69,31 @@ func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 	}
 }
 
-// guardVolumes protects the writable volumes of a task from careless removal, if its labels protect its data.
-func (m *managed) guardVolumes(ctx context.Context, task *api.Task, list []*skepv1.LocalVolume) error {
+// guardVolumes keeps the writable volumes of a protected task from careless removal.
+func (m *managed) guardVolumes(ctx context.Context, task *api.Task) {
 	service := task.GetServiceAnnotations()
-	for i := 0; (volumespec.Stays(service) || volumespec.GuardsData(service)) && i < len(list); i++ {
-		if volumespec.MountTarget(task.GetSpec(), list[i].GetSource()) == "" {
+	if !workload.IsProtectedTask(task) && !volumespec.Stays(service) && !volumespec.GuardsData(service) {
+		return
+	}
+	for _, v := range volumes.Mounted(task, m.w.templateNode()) {
+		if volumespec.MountTarget(task.GetSpec(), v.GetSource()) == "" {
 			continue
 		}
-		if err := m.w.cfg.Engine.GuardVolume(ctx, list[i].GetName(), service.GetName(), volumespec.GuardsData(service)); err != nil {
-			m.log.Warn("volume not protected from removal", slog.String("volume", list[i].GetName()), slog.Any("error", err))
+		if err := m.w.cfg.Engine.GuardVolume(ctx, v.GetName(), service.GetName(), volumespec.GuardsData(service)); err != nil {
+			m.log.Warn("volume not protected from removal", slog.String("volume", v.GetName()), slog.Any("error", err))
 		}
 	}
-	return ctx.Err()
+}
+
+// coverRunning makes up for the claims of the running tasks, which an earlier version may have started. It guards their
+// volumes, and returns their directories on network file systems.
+func (w *worker) coverRunning(ctx context.Context) (networkDirs []*skepv1.LocalVolume) {
+	deadline := time.Now().Add(examineTimeout)
+	for m, task := range w.running() {
+		m.guardVolumes(ctx, task)
+		networkDirs = append(networkDirs, m.local.networkDirs(ctx, task, deadline)...)
+	}
+	return networkDirs
 }
 
 // claim sends a claim over the connection of the session.

@@ -82,7 +82,8 @@ type worker struct {
 	// stopping tasks that routers still have requests in flight to.
 	routed   map[string]*skepv1.TaskPorts
 	draining map[string]bool
-	engines  bool // whether the swarm has Docker Engines
+	rerouted chan struct{} // signaled when routed is replaced
+	engines  bool          // whether the swarm has Docker Engines
 	overlays overlays
 	changed  chan struct{} // closed and replaced when tasks, withdrawn or overlays change
 }
@@ -98,6 +99,7 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 		puller:   cfg.Engine,
 		dirty:    make(chan struct{}, 1),
 		prune:    make(chan struct{}, 1),
+		rerouted: make(chan struct{}, 1),
 		tasks:    map[string]*managed{},
 		secrets:  map[string]*api.Secret{},
 		configs:  map[string]*api.Config{},

@@ -21,6 +21,12 @@ func Local(path string) bool {
 	return err == nil && (info.IsDir() || info.Mode().IsRegular()) && unix.Statfs(path, &fs) == nil && !networked(uint32(fs.Type))
 }
 
+// Networked reports whether a path is on a network file system. It may block.
+func Networked(path string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && networked(uint32(fs.Type))
+}
+
 // networked reports whether several hosts may share a type of file system. FUSE counts, as GlusterFS and SSHFS use it.
 func networked(magic uint32) bool {
 	return slices.Contains([]uint32{

@@ -376,7 +376,8 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
 		step := t.add("service", name, specdiff.PlanCreate, err)
 		if err == nil {
-			warning.AddToStep(step, append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...))
+			warning.AddToStep(step, admission.Warnings(t.before, nil, made.GetService().GetSpec()))
+			warning.AddToStep(step, append(warnings, t.newWriters(nil, spec)...))
 			step.Images = newImages(nil, spec)
 			step.Added = model.Replicas(made.GetService().GetSpec())
 			t.place(step, made.GetService())
@@ -401,7 +402,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	step.Images = newImages(old.GetSpec(), spec)
 	warning.AddToStep(step, t.markProtected(old.GetSpec(), admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec())))
-	warn(step, warning.SecondWriter, t.warnOfNewMounts(old.GetSpec(), spec)...)
+	warning.AddToStep(step, t.newWriters(old.GetSpec(), made.GetService().GetSpec()))
 	if model.Replicas(spec) != 1 && !t.rollback { // 1 is also what a file without replicas asks for
 		warn(step, warning.Label, autoscale.Warnings(spec, made.GetService().GetSpec())...)
 	}

@@ -45,7 +45,7 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.War
 		}
 		warnings = append(warnings, warning.Warning{Code: warning.SecondWriter, Text: t.secondWriter(other, spec, mount)})
 	}
-	return append(warnings, warning.List(warning.SecondWriter, t.warnOfOtherStacks(spec)...)...), nil
+	return warnings, nil
 }
 
 // abandonedVolumes warns of a new service that appears to be an old one, renamed together with its volume: it has other
@@ -63,21 +63,6 @@ func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []wa
 				"if it replaces that service, mount the same source",
 				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget())
 			warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: t.hasProtectedData(old, was)})
-		}
-	}
-	return warnings
-}
-
-// warnOfNewMounts warns of an update that makes a service write to the data of a protected one that is no longer in the
-// files.
-func (t *stackTrial) warnOfNewMounts(old, spec *api.ServiceSpec) (warnings []string) {
-	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
-		return nil
-	}
-	for _, other := range t.omitted() {
-		data := t.protectedMount(other, spec)
-		if data != "" && data != t.protectedMount(other, old) && !t.hasRemoved(other) {
-			warnings = append(warnings, t.secondWriter(other, spec, data))
 		}
 	}
 	return warnings
@@ -126,20 +111,4 @@ func (t *stackTrial) secondWriter(other *api.Service, spec *api.ServiceSpec, mou
 		text += ". To prune in deployments from git, an admin repeats the stack's `skep git add` command with --prune"
 	}
 	return text
-}
-
-// warnOfOtherStacks names the protected services outside the stack whose data a new service writes to, as after the
-// rename of a stack. No compose file can have both, so this is no error.
-func (t *stackTrial) warnOfOtherStacks(spec *api.ServiceSpec) (warnings []string) {
-	for other := range t.before.Services() {
-		if stackname.FromLabel(other.GetSpec().GetAnnotations()) == t.stack {
-			continue
-		}
-		if data := volumes.ProtectedMount(t.before, other.GetSpec(), spec); data != "" {
-			warnings = append(warnings, fmt.Sprintf("service %s would write to %s beside service %s, which is not in the stack. "+
-				"Two servers corrupt a database: if it replaces that service, first run `skep rm --service %[3]s`",
-				spec.GetAnnotations().GetName(), data, model.NameOf(other)))
-		}
-	}
-	return warnings
 }

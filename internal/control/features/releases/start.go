@@ -113,6 +113,9 @@ func (d *Deployments) start(
 		return nil, err
 	}
 	resp.Id, resp.SummaryId = record.GetId(), summaryID
+	if err := deployments.NoteVariables(tx, d.random, record, req.GetGivenVariables()); err != nil {
+		return nil, err
+	}
 	return resp, deployments.NoteDependencies(tx, d.random, record, req.GetDefinitions())
 }
 

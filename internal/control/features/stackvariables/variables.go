@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -51,6 +52,7 @@ func (o *Server) ListVariables(ctx context.Context, req *skepv1.ListVariablesReq
 			return nil, wire.ToStatus(err)
 		}
 		resp.Admin, resp.Level = access.Role == users.Admin, uint32(s.Level())
+		resp.Use = deployments.Histories().Get(s, req.GetStack()).GetVariables()
 		for _, v := range resp.GetStacks() {
 			resp.Services = append(resp.Services, environments(s, v.GetStack())...)
 		}
@@ -82,6 +84,9 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		}
 		author, err := authorOf(ctx, s)
 		if err != nil {
+			return err
+		}
+		if err := deployments.NoteRemovedVariables(tx, o.random, stack, req.GetRemove()); err != nil {
 			return err
 		}
 		var after *skepv1.StackVariables

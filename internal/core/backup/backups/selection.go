@@ -142,7 +142,7 @@ func (c selection) exclusion(p *skepv1.Place) string {
 		return "its service has the label " + volumespec.BackupLabel + "=" + volumespec.BackupOff
 	case slices.Contains(c.exclude, p.GetPath()):
 		return "the label " + ExcludeLabel + " lists it"
-	case volumespec.OptsOutOfStay(c.spec.GetAnnotations()) && !isIncluded:
+	case volumespec.OptsOutOfStay(c.spec.GetAnnotations()) && !isIncluded && p.GetKind() != skepv1.Place_DIRECTORY:
 		return "the label " + volumespec.StayLabel + "=false declares it disposable"
 	default:
 		return ""

@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
-// FormerMountsLabel lists, on a task of a service with StayLabel, the paths at which earlier tasks kept their data and
-// this one does not. Its value is a JSON object from each such path to a FormerMount.
+// FormerMountsLabel lists, on a task of a protected service, the paths at which earlier tasks kept their data and this
+// one does not. Its value is a JSON object from each such path to a FormerMount.
 const FormerMountsLabel = "skep.former-mounts"
 
 // FormerMount describes a path from which a volume or a bind mount has moved.

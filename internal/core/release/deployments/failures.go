@@ -47,6 +47,7 @@ const (
 	CodeReplaced                = skepv1.DeploymentFailure_CODE_REPLACED
 	CodeTimedOut                = skepv1.DeploymentFailure_CODE_TIMED_OUT
 	CodeRouteRefused            = skepv1.DeploymentFailure_CODE_ROUTE_REFUSED
+	CodeRoutePortClosed         = skepv1.DeploymentFailure_CODE_ROUTE_PORT_CLOSED
 	CodeDependentSkipped        = skepv1.DeploymentFailure_CODE_DEPENDENT_SKIPPED
 	CodeRoutesKept              = skepv1.DeploymentFailure_CODE_ROUTES_KEPT
 	CodeAlreadyRemoved          = skepv1.DeploymentFailure_CODE_ALREADY_REMOVED
@@ -78,7 +79,7 @@ func sentenceOf(code Code) sentence {
 		CodeInvalidFiles: {cause: "the compose files are not valid"},
 		CodeBuildFailed:  {cause: "the image of service {service} could not be built"},
 		CodePlanRefused:  {cause: "the swarm refuses the change of {service}"},
-		CodeNeedsConsent: {cause: "the deployment may hide data, so nothing was changed"},
+		CodeNeedsConsent: {cause: "the deployment needs consent, so nothing was changed"},
 		CodeClientLost:   public("the client has stopped reporting before the leader had the deployment"),
 
 		CodeCanceled:        public("the deployment was canceled, because {1} {2}"),
@@ -117,8 +118,9 @@ func sentenceOf(code Code) sentence {
 			"service {service}: another update or rollback has replaced this deployment\n`skep history {service}` shows it",
 			"another update or rollback of service {service} has replaced it",
 		},
-		CodeTimedOut:     {"timed out before all services ran: {1}\n`skep explain SERVICE` says why", "its services were not ready in time"},
-		CodeRouteRefused: {"service {service}: {1}", "routers refuse the requests for service {service}"},
+		CodeTimedOut:        {"timed out before all services ran: {1}\n`skep explain SERVICE` says why", "its services were not ready in time"},
+		CodeRouteRefused:    {"service {service}: {1}", "routers refuse the requests for service {service}"},
+		CodeRoutePortClosed: {"service {service}: {1}", "service {service} does not listen at the port of its route"},
 
 		CodeDependentSkipped: {text: "service {1} depends on it, and was not deployed"},
 		CodeRoutesKept:       {text: "service {service} keeps its routes"},

@@ -39,6 +39,9 @@ func (d *decision) awaitRollouts() {
 	if refusals := d.routeRefusals(); v.IsReached() && len(refusals) > 0 {
 		v, isOwnFailure = missed(deployments.Failed, refusals...), true
 	}
+	if closed, isChanged := d.closedPorts(); v.IsReached() && len(closed) > 0 {
+		v, isOwnFailure = missed(deployments.Failed, closed...), isChanged
+	}
 	d.conclude(v, isOwnFailure)
 }
 
@@ -65,6 +68,18 @@ func (d *decision) routeRefusals() (list []*deployments.Failure) {
 		}
 	}
 	return list
+}
+
+// closedPorts returns a failure for each service whose running tasks do not listen at the port of a route. No rollout finds
+// that if only the label has changed. isChanged is set if the deployment has changed one of those services.
+func (d *decision) closedPorts() (list []*deployments.Failure, isChanged bool) {
+	for _, s := range d.run.GetServices() {
+		if text := health.ClosedPort(health.Input{State: d.Visible, Observed: d.Observed}, s.GetServiceId()); text != "" {
+			list = append(list, deployments.NewFailure(deployments.CodeRoutePortClosed, s.GetName(), text))
+			isChanged = isChanged || !s.GetSkipped()
+		}
+	}
+	return list, isChanged
 }
 
 // conclude acts on the verdict of the rollouts. Unless they have succeeded, it stops the migrations that have failed.

@@ -32,6 +32,8 @@ type View struct {
 	// State is the whole state, and Visible the part in the scope of the deployment's user.
 	State, Visible *store.Snapshot
 	Stack, ID      string
+	// Observed has what the nodes report. It is needed once all services are written, and may be nil.
+	Observed *skepv1.Observations
 	// AccessLost says why that user may no longer deploy the stack, or is nil.
 	AccessLost error
 	// Memory is that of the last plan whose changes were stored, or zero.

@@ -35,7 +35,7 @@ const (
 func cleanWarnings(messages []*skepv1.Warning) []*skepv1.Warning {
 	list := warning.FromProto(messages)
 	for i, w := range list {
-		list[i] = warning.Warning{Code: warning.Code(cleanLine(string(w.Code), 64)), Text: cleanText(w.Message(), maxWarning)}
+		list[i] = warning.Warning{Code: warning.Code(cleanLine(string(w.Code), 64)), Text: cleanText(w.Message(), maxWarning), Protected: w.Protected}
 	}
 	list = warning.Union(list)
 	slices.SortStableFunc(list, func(a, b warning.Warning) int { return cmp.Compare(rank(a), rank(b)) })
@@ -58,7 +58,7 @@ func rank(w warning.Warning) int {
 	switch {
 	case w.HidesData():
 		return 0
-	case w.Code == warning.FilesSkipped, w.Code == warning.SecondWriter, w.Code == warning.VariableDefault:
+	case w.Code == warning.FilesSkipped, w.Code == warning.SecondWriter:
 		return 1
 	case !w.IsNote():
 		return 2

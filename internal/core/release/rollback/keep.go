@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
@@ -105,7 +106,8 @@ func (sc *scope) keepMounts(p *Plan) {
 		}
 		for _, m := range now.GetTask().GetContainer().GetMounts() {
 			isSeen := slices.ContainsFunc(heirs, func(heir *Step) bool { return hasMount(heir.Spec.GetTask(), m) })
-			if volumespec.PersistsWrites(m) && !isSeen && sc.hasBeenReadyWith(step.Service, m) {
+			hasData := volumespec.PersistsWrites(m) && (m.GetType() != api.Mount_BIND || hostdirs.IsWritten(m))
+			if hasData && !isSeen && sc.hasBeenReadyWith(step.Service, m) {
 				p.keepUnlessAccepted(step, "it would no longer see its data in "+m.GetSource())
 				break
 			}

@@ -83,6 +83,26 @@ func (e *evaluation) closedPorts() map[string][]*skepv1.TaskFault {
 	return closed
 }
 
+// ClosedPort says why a running task of a service does not get the requests of its route, or returns "".
+func ClosedPort(in Input, serviceID string) string {
+	for t := range in.State.TasksByService(serviceID) {
+		if !wanted(t) || t.GetStatus().GetState() != api.TaskState_RUNNING {
+			continue
+		}
+		for _, f := range in.Observed.GetReports()[t.GetNodeId()].GetTasks() {
+			if f.GetTaskId() == t.GetId() && f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING {
+				return closedPortText(f)
+			}
+		}
+	}
+	return ""
+}
+
+func closedPortText(f *skepv1.TaskFault) string {
+	return "the router responds with 502, because the task does not listen at " + f.GetDetail() +
+		". The program must listen at 0.0.0.0, at the port in the label skep.https (HOST=PORT)"
+}
+
 // failingRoutes returns the routes of a service whose responses are mostly 5xx, unless the service opts out.
 func (e *evaluation) failingRoutes(service *api.Service) []*skepv1.FailingRoute {
 	return slices.DeleteFunc(slices.Clone(e.Observed.GetFailingRoutes()), func(f *skepv1.FailingRoute) bool {

@@ -52,8 +52,7 @@ func (e *evaluation) faultText(f *skepv1.TaskFault) string {
 	case skepv1.TaskFault_KIND_LOG_SERVER:
 		return "logs do not reach the log server: " + f.GetDetail() + ". The node keeps them until its log files rotate"
 	case skepv1.TaskFault_KIND_NOT_LISTENING:
-		return "the router responds with 502, because the task does not listen at " + f.GetDetail() +
-			". The program must listen at 0.0.0.0, at the port in the label skep.https (HOST=PORT)"
+		return closedPortText(f)
 	case skepv1.TaskFault_KIND_VOLUME_FULL:
 		return f.GetDetail() + ", so writes fail or soon will: delete files, or enlarge the disk"
 	case skepv1.TaskFault_KIND_DOCKER_WRITER:

@@ -37,6 +37,17 @@ func Binds(spec *api.TaskSpec) (list []Bind) {
 	return list
 }
 
+// IsWritten reports whether a mount lets a task write data to a path of its node. Logs do not count.
+func IsWritten(m *api.Mount) bool {
+	source := m.GetSource()
+	return m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m) && hostpath.MayHoldData(source) && !hostpath.Within("/var/log", source)
+}
+
+// Writes reports whether any mount of a task IsWritten.
+func Writes(spec *api.TaskSpec) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), IsWritten)
+}
+
 func (b Bind) samePath(other Bind) bool { return b.Path == other.Path }
 
 // Shares reports whether one of two mounts on the same node would see what is written to the other.

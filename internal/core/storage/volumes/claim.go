@@ -38,7 +38,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	if at.excludes(node.GetId()) {
 		return "its data is on node " + at.Hostname, evict(tx, t)
 	}
-	c := &claim{recordSet: rs, service: service, task: t, node: node, now: tx.Now()}
+	c := &claim{recordSet: rs, service: service, task: t, node: node, now: tx.Now(), isOnNetwork: isOnNetwork(t, claimed)}
 	mounts, ids := c.identify(claimed)
 	for _, m := range mounts {
 		wait = cmp.Or(wait, c.compare(m, ids[m.name]), c.refuseSuperseded(m, ids[m.name]))
@@ -67,6 +67,8 @@ type claim struct {
 	now     time.Time
 	// foundReplaced is set once the node has another volume than the record says.
 	foundReplaced bool
+	// isOnNetwork is set if the directories of the task are on network file systems.
+	isOnNetwork bool
 }
 
 // identify returns the volumes of the task that the node has sent and that are recorded, and their IDs. The node cannot
@@ -121,7 +123,7 @@ func (c *claim) compare(m mount, id string) (wait string) {
 		}
 		c.forgetFormerWriters(r, here)
 	}
-	here.Id, here.Lost, here.External = id, false, id == "" && !isPin(m.name)
+	here.Id, here.Lost, here.External = id, false, id == "" && (!isPin(m.name) || c.isOnNetwork)
 	return ""
 }
 

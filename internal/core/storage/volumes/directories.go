@@ -2,10 +2,12 @@ package volumes
 
 import (
 	"io"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
@@ -13,14 +15,48 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file chooses the first node of a slot with volumespec.StayLabel by its bind mounts. Its pin then keeps it there.
+// This file chooses the first node of a slot that stays with its bind mounts. Its pin then keeps it there.
+
+// writesDirectoryAlone reports whether the only replica of a service writes to a directory of its node.
+func writesDirectoryAlone(spec *api.ServiceSpec) bool {
+	return hostdirs.Writes(spec.GetTask()) && spec.GetReplicated() != nil && !several(spec)
+}
+
+// keepsDirectory reports whether a service without volumespec.StayLabel gets a pin for its directories. It needs none if
+// a volume or the ID of a node ties it to that node.
+func keepsDirectory(spec *api.ServiceSpec) bool {
+	if _, isLabeled := spec.GetAnnotations().GetLabels()[volumespec.StayLabel]; isLabeled || !writesDirectoryAlone(spec) {
+		return false
+	}
+	namesNode := slices.ContainsFunc(spec.GetTask().GetPlacement().GetConstraints(), func(c string) bool {
+		return strings.HasPrefix(strings.ReplaceAll(c, " ", ""), "node.id==")
+	})
+	return !namesNode && !volumespec.HasLocalVolume(spec.GetTask())
+}
+
+// MayBePinned reports whether a task may have a pin. Whether it has depends on its service.
+func MayBePinned(t *api.Task) bool {
+	a := t.GetServiceAnnotations()
+	return volumespec.Stays(a) || t.GetSlot() != 0 && hostdirs.Writes(t.GetSpec()) && !volumespec.OptsOutOfStay(a)
+}
+
+// isOnNetwork reports whether all directories to which a task writes are on network file systems, so that any node will do.
+// A node lists those among its volumes, without an ID.
+func isOnNetwork(t *api.Task, sent []*skepv1.LocalVolume) bool {
+	if volumespec.Stays(t.GetServiceAnnotations()) || !hostdirs.Writes(t.GetSpec()) {
+		return false
+	}
+	return !slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		return hostdirs.IsWritten(m) && named(sent, path.Clean(m.GetSource())) == nil
+	})
+}
 
 // readOnlySuffix ends the name of a directory that a task only reads.
 const readOnlySuffix = ":ro"
 
-// Directories is like Shared, for the bind mounts of a task with volumespec.StayLabel. Compare the names with SameData.
+// Directories is like Shared, for the bind mounts of a task that MayBePinned. Compare the names with SameData.
 func Directories(t *api.Task) (names []string) {
-	if !volumespec.Stays(t.GetServiceAnnotations()) {
+	if !MayBePinned(t) {
 		return nil
 	}
 	labeled := hostdirs.Labeled(t.GetServiceAnnotations(), t.GetSpec())
@@ -55,7 +91,7 @@ func (q *query) choosePin(m mount, released bool) choice {
 	if c == nil && !released && !q.hasRun() {
 		c = q.sharedOn(q.directories())
 	}
-	return choice{mount: m, copy: c, required: c != nil}
+	return choice{mount: m, copy: c, required: c != nil && q.protected}
 }
 
 // hasRun reports whether an earlier task of the slot has started, to whose node Observe is about to pin it.
@@ -70,9 +106,10 @@ func neverRan(t *api.Task) bool {
 	return len(Directories(t)) > 0 && !wanted(t) && t.GetStatus().GetContainer().GetContainerId() == ""
 }
 
-// directories returns the Directories of the task, unless it is an extra replica, which has its own.
+// directories returns the Directories of the task, if it has a pin. An extra replica has its own.
 func (q *query) directories() []string {
-	if q.isLaterReplica(q.spec, q.slot) {
+	isPinned := volumespec.Stays(q.task.GetServiceAnnotations()) || keepsDirectory(q.spec)
+	if !isPinned || q.isLaterReplica(q.spec, q.slot) {
 		return nil
 	}
 	return Directories(q.task)
@@ -113,7 +150,7 @@ func (q *query) sharedOn(names []string) *nodeCopy {
 			continue
 		}
 		for _, u := range inUse(q.uses(slotOfTask(t))) {
-			if c := u.current(); c != nil && writes(u.consumer) && q.eligible(c) {
+			if c := u.current(); c != nil && !c.GetExternal() && writes(u.consumer) && q.eligible(c) {
 				return &nodeCopy{NodeId: c.GetNodeId(), Hostname: c.GetHostname()}
 			}
 		}

@@ -44,7 +44,7 @@ func (at Location) excludes(nodeID string) bool {
 
 // Locate returns where a task of a service has its data.
 func Locate(s *store.Snapshot, t *api.Task) (at Location) {
-	if volumespec.HasNodeVolume(t.GetSpec()) || volumespec.Stays(t.GetServiceAnnotations()) {
+	if volumespec.HasNodeVolume(t.GetSpec()) || MayBePinned(t) {
 		at = open(s).locate(s.Whole().Service(t.GetServiceId()).GetSpec(), t)
 	}
 	nodeID := t.GetNodeId()

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/autoscale"
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
@@ -103,6 +105,9 @@ func labeledMounts(spec *api.ServiceSpec, t *api.Task) []mount {
 	for i := range list {
 		list[i].copies = first(now, func(m mount) bool { return m.name == list[i].name }).copies
 	}
+	if keepsDirectory(spec) && hostdirs.Writes(t.GetSpec()) && !slices.ContainsFunc(list, func(m mount) bool { return isPin(m.name) }) {
+		list = append(list, mount{name: pinName(slotOfTask(t))})
+	}
 	return list
 }
 
@@ -161,10 +166,16 @@ func TemplateNode(n *api.Node) lifecycle.TemplateNode {
 	return node
 }
 
-// standIn returns the parts of a slot's next task that decide its volumes.
+// standIn returns the parts of a slot's next task that decide its volumes. It has volumespec.StayLabel if its service
+// keepsDirectory.
 func standIn(service *api.Service, slot uint64) *api.Task {
 	spec := service.GetSpec()
-	return &api.Task{ServiceId: service.GetId(), ServiceAnnotations: spec.GetAnnotations(), Spec: spec.GetTask(), Slot: slot}
+	a := spec.GetAnnotations()
+	if keepsDirectory(spec) {
+		a = &api.Annotations{Name: a.GetName(), Labels: map[string]string{volumespec.StayLabel: "true"}}
+		maps.Copy(a.GetLabels(), spec.GetAnnotations().GetLabels())
+	}
+	return &api.Task{ServiceId: service.GetId(), ServiceAnnotations: a, Spec: spec.GetTask(), Slot: slot}
 }
 
 // lowestSlot returns the number at which the slots of a service begin.
@@ -180,7 +191,7 @@ func global(spec *api.ServiceSpec) bool { return spec.GetGlobal() != nil || spec
 // Tracked reports whether the swarm records where the data of a service's tasks is. The tasks of global services never
 // change nodes, and are not consumers.
 func Tracked(spec *api.ServiceSpec) bool {
-	return !global(spec) && (volumespec.Stays(spec.GetAnnotations()) || volumespec.HasNodeVolume(spec.GetTask()))
+	return !global(spec) && (volumespec.Stays(spec.GetAnnotations()) || volumespec.HasNodeVolume(spec.GetTask()) || keepsDirectory(spec))
 }
 
 // several reports whether a service may have several tasks at once.
@@ -191,14 +202,14 @@ func several(spec *api.ServiceSpec) bool {
 }
 
 // Protectable reports whether the swarm's default decides if a service waits for its data: no label does, and it writes
-// to a local volume with one replica, or to one volume for each slot.
+// to a local volume or a directory with one replica, or to one volume for each slot.
 func Protectable(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
 	decidedByLabels := ProtectedByLabels(spec) || volumespec.OptsOutOfStay(a)
 	if decidedByLabels || global(spec) || workload.OneOffOf(a) != "" {
 		return false
 	}
-	return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	return writesDirectoryAlone(spec) || slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return volumespec.IsLocalVolume(m) && (!several(spec) || mount{source: m.GetSource()}.perSlot())
 	})
 }

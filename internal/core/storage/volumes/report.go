@@ -21,6 +21,7 @@ const maxReported = 10_000
 // data. If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
 	p := &report{recordSet: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: req.GetComplete()}
+	p.networkDirs = slices.DeleteFunc(slices.Clone(req.GetVolumes()), func(v *skepv1.LocalVolume) bool { return !IsDirectory(v.GetName()) })
 	for _, v := range req.GetVolumes() {
 		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {
 			p.have[v.GetName()] = v
@@ -71,6 +72,8 @@ type report struct {
 	have map[string]*skepv1.LocalVolume
 	// complete is set if the node reports whether its volumes are empty, and again after each change.
 	complete bool
+	// networkDirs are the directories of its running tasks that are on network file systems.
+	networkDirs []*skepv1.LocalVolume
 }
 
 // followHost gives the node the copies that its host had under another node ID. It reports whether that node is not down
@@ -145,10 +148,13 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	if have == nil && !c.GetExternal() {
 		p.dropObsolete(r, c)
 	}
+	consumers := consumersOn(r, c.GetNodeId())
+	if isPin(r.GetName()) {
+		c.External = c.GetExternal() || slices.ContainsFunc(consumers, p.runsOnNetwork)
+	}
 	if !p.complete || isPin(r.GetName()) {
 		return
 	}
-	consumers := consumersOn(r, c.GetNodeId())
 	switch {
 	case len(consumers) == 0 && !same && hasLostData(r, c):
 	case len(consumers) == 0 && have == nil:
@@ -179,6 +185,14 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	}
 }
 
+// runsOnNetwork reports whether a task that has made no claim, as before an upgrade, has its directories on network file
+// systems.
+func (p *report) runsOnNetwork(u *consumer) bool {
+	return len(p.networkDirs) > 0 && slices.ContainsFunc(Tasks(p.s, u), func(t *api.Task) bool {
+		return runs(p.s, t) && t.GetNodeId() == p.node.GetId() && isOnNetwork(t, p.networkDirs)
+	})
+}
+
 // waitsForLostCopy reports whether a consumer would not start, or not start again, without its copy.
 func (p *report) waitsForLostCopy(u *consumer) bool {
 	isGuardedWriter := u.GetGuarded() && !u.GetReadOnly() && !u.GetUnmounted()
@@ -189,7 +203,8 @@ func (p *report) waitsForLostCopy(u *consumer) bool {
 // service was removed and had no label that protects its data.
 func (p *report) dropObsolete(r *record, c *nodeCopy) {
 	for _, u := range consumersOn(r, c.GetNodeId()) {
-		removed := Service(p.s, u) == nil && !u.GetStay() && !u.GetGuarded()
+		keepsPin := isPin(r.GetName()) && u.GetProtected() // the node reports no directories
+		removed := Service(p.s, u) == nil && !u.GetStay() && !u.GetGuarded() && !keepsPin
 		unmounted := u.GetUnmounted() && !isPin(r.GetName())
 		awaitsDecision := u.GetHold() != nil || len(u.GetLeft()) > 0 || u.GetUnconfirmed()
 		if (removed || unmounted) && !awaitsDecision {

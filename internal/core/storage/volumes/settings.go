@@ -43,6 +43,17 @@ func ProtectableServices(s *store.Snapshot) (names []string) {
 	return names
 }
 
+// DirectoryServices returns the sorted names of the services that wait for their node only because of a directory.
+func DirectoryServices(s *store.Snapshot) (names []string) {
+	for service := range s.Services() {
+		if spec := service.GetSpec(); keepsDirectory(spec) && Protects(s, spec) {
+			names = append(names, model.NameOf(service))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // unreported returns the names of the nodes that have not reported their volumes since the state was restored.
 func unreported(s *store.Snapshot) (names []string) {
 	for _, id := range Settings(s).GetUnreported() {

@@ -182,7 +182,7 @@ func (w *world) slot(name string) *skepv1.Slot {
 	return slot
 }
 
-// specOf reads a service. A mount is VOLUME, optionally followed by :ro, and by :shared or :separate for the label
+// specOf reads a service. A mount is VOLUME or /DIRECTORY, optionally followed by :ro, and by :shared or :separate for the label
 // skep.copies. The options are replicas=N, mode=job, on=NODE for a constraint, and skep's labels without their prefix.
 func specOf(name string, words []string) *api.ServiceSpec {
 	container := &api.ContainerSpec{Image: name}
@@ -211,6 +211,9 @@ func specOf(name string, words []string) *api.ServiceSpec {
 func mountOf(word string) *api.Mount {
 	parts := strings.Split(word, ":")
 	m := &api.Mount{Type: api.Mount_VOLUME, Source: parts[0], Target: "/" + parts[0], Readonly: slices.Contains(parts, "ro")}
+	if volumes.IsDirectory(m.GetSource()) {
+		m.Type = api.Mount_BIND
+	}
 	if last := parts[len(parts)-1]; last == volumespec.CopiesShared || last == volumespec.CopiesSeparate {
 		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.CopiesLabel: last}}
 	}
@@ -262,6 +265,7 @@ func (w *world) start(tx *store.Tx, slot *skepv1.Slot, nodeID string) ([]string,
 	for _, v := range claimed {
 		v.Id = w.create(nodeID, v.GetName())
 	}
+	claimed = append(claimed, &skepv1.LocalVolume{Name: "/nfs"}) // the only network file system
 	wait, err := volumes.Claim(tx, rand.Reader, tx.Snapshot().Task(t.GetId()), claimed)
 	if err != nil || wait != "" {
 		return []string{"waits: " + wait}, errors.Join(err, tx.Remove(model.Tasks, t.GetId()))

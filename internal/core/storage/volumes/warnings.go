@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -48,24 +47,6 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		}
 	}
 	return list
-}
-
-// BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
-func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
-	_, decided := spec.GetAnnotations().GetLabels()[volumespec.StayLabel]
-	hasOneReplica := spec.GetReplicated() != nil && !several(spec)
-	if decided || !hasOneReplica || Protects(s, spec) {
-		return nil
-	}
-	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		writesData := m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource())
-		if writesData && nodesFor(s.Whole(), spec) > 1 {
-			return []string{fmt.Sprintf("service %s writes to %s on its node, and would start without those files on another: "+
-				"add the label %s=true to keep it with them, or %[3]s=false if all nodes share them",
-				spec.GetAnnotations().GetName(), m.GetSource(), volumespec.StayLabel)}
-		}
-	}
-	return nil
 }
 
 // placementWarning says why the first task of a spec will not start on the data of its volumes, or returns "".

@@ -12,7 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/storage/hostpath"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -41,7 +43,7 @@ func isStopped(spec *api.ServiceSpec) bool {
 }
 
 // ProtectedMount returns the source of the data of a protected service that another one would write to at the same path,
-// or "". Their programs may differ. A bind mount counts only if a label protects the existing service.
+// or "". Their programs may differ.
 func ProtectedMount(s *store.Snapshot, existing, spec *api.ServiceSpec) string {
 	isProtected := Protects(s, existing) || Exclusive(existing)
 	if !isProtected || model.IsJob(existing) || model.IsJob(spec) || isStopped(existing) {
@@ -49,10 +51,58 @@ func ProtectedMount(s *store.Snapshot, existing, spec *api.ServiceSpec) string {
 	}
 	return first(existing.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		isVolume := m.GetType() == api.Mount_VOLUME || volumespec.IsClusterMount(m)
-		isData := isVolume || Exclusive(existing) && hostpath.MayHoldData(m.GetSource())
+		isData := isVolume || hostdirs.IsWritten(m)
 		other := counterpart(m, spec.GetTask())
 		return isData && other != nil && samePath(other.GetVolumeOptions().GetSubpath(), m.GetVolumeOptions().GetSubpath())
 	}).GetSource()
+}
+
+// AddedData returns the mounts with which a spec begins to write to a volume or a directory, unless a user has labeled
+// that as shared. old is nil for a new service.
+func AddedData(old, spec *api.ServiceSpec) []*api.Mount {
+	return slices.DeleteFunc(slices.Clone(spec.GetTask().GetContainer().GetMounts()), func(m *api.Mount) bool {
+		isVolume := m.GetType() == api.Mount_VOLUME && volumespec.PersistsWrites(m) && !strings.Contains(m.GetSource(), ".Service.")
+		isData := isVolume || hostdirs.IsWritten(m)
+		return !isData || volumespec.WrittenCopies(m) == volumespec.CopiesShared || writerOfSame(m, old.GetTask()) != nil
+	})
+}
+
+// writerOfSame returns the mount with which a task writes to the same files as another mount, or nil.
+func writerOfSame(m *api.Mount, task *api.TaskSpec) *api.Mount {
+	return first(task.GetContainer().GetMounts(), func(o *api.Mount) bool {
+		return volumespec.PersistsWrites(o) && samePath(o.GetSource(), m.GetSource()) &&
+			samePath(o.GetVolumeOptions().GetSubpath(), m.GetVolumeOptions().GetSubpath())
+	})
+}
+
+// SecondWriter returns the one of some mounts of a spec that has the data of an existing service, if both look like the same
+// program: they have the same image repository or the same name in their stacks, or the data is protected and at the same
+// path. Otherwise it returns nil.
+func SecondWriter(s *store.Snapshot, existing, spec *api.ServiceSpec, mounts []*api.Mount) *api.Mount {
+	m := first(mounts, func(m *api.Mount) bool { return writerOfSame(m, existing.GetTask()) != nil })
+	if m == nil || isStopped(existing) || workload.OneOffOf(existing.GetAnnotations()) != "" {
+		return nil
+	}
+	if isOnNode := m.GetType() == api.Mount_BIND || volumespec.IsNodeVolume(m); isOnNode && areKeptApart(s.Whole(), existing, spec) {
+		return nil
+	}
+	repository := func(spec *api.ServiceSpec) string {
+		return imagecopies.WithoutTag(spec.GetTask().GetContainer().GetImage())
+	}
+	isSameProgram := repository(existing) == repository(spec) || nameInStack(existing) == nameInStack(spec)
+	if isSameProgram || samePath(ProtectedMount(s, existing, spec), m.GetSource()) {
+		return m
+	}
+	return nil
+}
+
+// areKeptApart reports whether each of two services has nodes, and their constraints leave none for both.
+func areKeptApart(s *store.Snapshot, a, b *api.ServiceSpec) bool {
+	return nodesFor(s, a, b) == 0 && nodesFor(s, a) > 0 && nodesFor(s, b) > 0
+}
+
+func nameInStack(spec *api.ServiceSpec) string {
+	return strings.TrimPrefix(spec.GetAnnotations().GetName(), stackname.FromLabel(spec.GetAnnotations())+"_")
 }
 
 // Duplicated returns the mount on which a new service would run the same program as an existing one, or "". Their tags,

@@ -7,11 +7,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
-// passOnMounts records in the new tasks of a service with volumespec.StayLabel where its earlier tasks kept their data, so
-// that their nodes can detect a volume at the wrong path.
+// passOnMounts records in the new tasks of a protected service where its earlier tasks kept their data, so that
+// their nodes can detect a volume at the wrong path.
 func (w *work) passOnMounts() {
 	first := slices.IndexFunc(w.tasks, func(i *item) bool { return i.old == nil })
-	if first <= 0 || !volumespec.Stays(w.service.GetSpec().GetAnnotations()) {
+	if first <= 0 || !w.Protected && !volumespec.Stays(w.service.GetSpec().GetAnnotations()) {
 		return
 	}
 	newest := map[uint64]*item{}

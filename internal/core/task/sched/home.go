@@ -75,13 +75,14 @@ func (s *State) home(t *api.Task) *home {
 	if s.locate != nil {
 		h.Location = s.locate(t)
 	}
-	if t.GetNodeId() != "" || !h.stay && !volumespec.HasNodeVolume(t.GetSpec()) { // only a hold concerns it
+	if t.GetNodeId() != "" || !volumes.MayBePinned(t) && !volumespec.HasNodeVolume(t.GetSpec()) { // only a hold concerns it
 		if h.Held == "" {
 			return nil
 		}
 		return &home{Location: volumes.Location{Held: h.Held}}
 	}
-	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && (h.stay || volumespec.HasLocalVolume(t.GetSpec())) {
+	hasData := h.stay || volumespec.HasLocalVolume(t.GetSpec()) || h.Required && volumes.MayBePinned(t)
+	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && hasData {
 		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay
 	}
 	if h.node = s.nodes[h.NodeID]; h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
@@ -152,7 +153,7 @@ func (h *home) avoidance() filter {
 
 // noteMounts indexes a task that holds resources by the data that it may share, or removes it from the index.
 func (s *State) noteMounts(t *api.Task, present bool) {
-	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumespec.Stays(t.GetServiceAnnotations()) || t.GetSlot() == 0 &&
+	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumes.MayBePinned(t) || t.GetSlot() == 0 &&
 		t.GetJobIteration() == nil {
 		return
 	}

@@ -35,6 +35,7 @@ type deployOptions struct {
 
 func deployCommand(a *cmdutil.App) *cobra.Command {
 	var o deployOptions
+	var detach bool
 	c := &cobra.Command{
 		Use:   "deploy [FILE…]",
 		Short: "Create or update a stack from compose files",
@@ -50,9 +51,9 @@ the key and changes nothing.
 A bind mount is a path of a node. With --copy-files, relative sources come from the project instead: files
 become read-only configs or secrets, and directories that a program may write to become volumes, which get
 their local files only once. An absolute directory that no node has is created on one node. If a source is
-missing and the flag is not given, the command prompts on a terminal, --wait fails, and any other deployment
-warns. A deployment fails if a change that git tracks would not reach a volume. Entries below x-skep.files in
-the compose file declare a path as copy, volume or scratch.
+missing and the flag is not given, the command prompts on a terminal, and otherwise fails. A deployment also
+fails if a change that git tracks would not reach a volume. Entries below x-skep.files in the compose file
+declare a path as copy, volume or scratch.
 
 A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
 the image to the nodes that need it. Building needs the role admin, or skep allow builds --stack STACK.
@@ -67,7 +68,7 @@ image would change. If that fails, nothing is deployed. If the release fails, th
 steps back.
 
 The history of the stack records --message, or else the git commit of the compose file's directory.
-skep deployments shows the log and the result of the deployment, even without --wait.
+skep deployments shows the log and the result of the deployment, even with --detach.
 
 If the stack follows a git branch, the command warns. If that connection is protected, it asks on a
 terminal, and otherwise fails unless you pass --override-git.
@@ -91,33 +92,33 @@ The command first requests a plan from the swarm. If the swarm rejects any part,
 each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
 
-The command asks on a terminal, and otherwise needs --accept, if a copy of the project's files would hide
-what tasks have written to a volume, if it takes a volume with data from a protected service, or if it
-omits a file, env file or profile that an imported stack remembers. So it does if a service has ignored a
-stored variable in favor of its env file, and now gets it. With --json, it prints a result even if it fails,
-with a code for each warning.
+Some changes need consent: those that take a service off its data, start a second writer on it, or discard
+files; those that reset a running service's value because its variable is unset here; and those that leave an
+edited project file undelivered. The command asks on a terminal, and otherwise changes nothing without --accept.
+Each such warning says how to state in the files what you mean. With --json, the command prints a result even if
+it fails, with a code for each warning.
 
-With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
-have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
-rolls back or is replaced by another, if three tasks of a service fail, if a dependency fails or has no
-node for 30 seconds, if a task waits for you to choose its data, or after --timeout. The default timeout
+The command shows the progress until the rollouts of all services have succeeded: their tasks have run for
+update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses, rolls back or is
+replaced by another, if three tasks of a service fail, if a dependency fails or has no node for 30 seconds, if a
+task waits for you to choose its data or does not listen at its route's port, or after --timeout. The default timeout
 does not count the time that old tasks take to stop. The result is the one that skep deployments shows,
 after any automatic rollback. A failure does not cancel updates that have begun.
 
-For a service with skep.canary, --wait succeeds once the canaries are ready, unless their automatic
+For a service with skep.canary, the command succeeds once the canaries are ready, unless their automatic
 promotion is due at least a minute before the timeout.`,
 		Example: `  # Deploy, and fail if a service does not come up
-  skep deploy --wait compose.yaml
+  skep deploy compose.yaml
 
   # Deploy a project that mounts ./nginx.conf and ./data
-  skep deploy --copy-files --wait compose.yaml
+  skep deploy --copy-files compose.yaml
 
   # Review the plan, then deploy exactly that
   skep deploy --plan compose.yaml
   skep deploy --as-planned 4f1c2a77b0c93d5e compose.yaml
 
   # Update the database, and leave the other services as they are
-  skep deploy --service db --wait compose.yaml
+  skep deploy --service db compose.yaml
 
   # Merge two files into the stack shop
   skep deploy --name shop compose.yaml production.yaml
@@ -129,12 +130,14 @@ promotion is due at least a minute before the timeout.`,
 		RunE: func(c *cobra.Command, given []string) error {
 			o.compose.Files, o.compose.Env = append(o.compose.Files, given...), a.Environ()
 			o.NoCopyFiles = c.Flags().Changed("copy-files") && !o.CopyFiles
+			o.Waits = o.Waits && !detach && !o.DryRun
 			o.Timeout = cmdutil.ExplicitTimeout(c, o.Timeout)
 			return runDeploy(c.Context(), a, o)
 		},
 	}
 	addFileFlags(c, &o.compose.Files)
-	c.Flags().BoolVarP(&o.Waits, "wait", "w", false, "wait until all tasks run, and fail if they do not")
+	c.Flags().BoolVarP(&detach, "detach", "d", false, "return once the services are written, without waiting for their tasks")
+	c.Flags().BoolVarP(&o.Waits, "wait", "w", true, "wait until all tasks run, and fail if they do not")
 	c.Flags().StringVar(&o.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().StringVarP(&o.Message, "message", "m", "", "line to record in the history (default: the git commit of the file's directory)")
@@ -158,11 +161,10 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().StringVar(&o.planID, "as-planned", "", "deploy only if the plan still has this id, as printed by --plan")
 	c.MarkFlagsMutuallyExclusive("plan", "as-planned")
 	c.MarkFlagsMutuallyExclusive("plan", "load")
-	c.MarkFlagsMutuallyExclusive("plan", "wait")
+	c.MarkFlagsMutuallyExclusive("plan", "wait", "detach")
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
-	c.Flags().BoolVar(&o.Accept, "accept", false,
-		"do not ask before hiding data, replacing the values of an env file, or omitting a file that an imported stack remembers")
+	c.Flags().BoolVar(&o.Accept, "accept", false, "consent to the changes that need it, without a question")
 	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
 	c.Flags().BoolVar(&o.SkipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
 	addJobFlags(c, &o)

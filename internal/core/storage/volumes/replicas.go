@@ -1,0 +1,84 @@
+package volumes
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file decides about the volumes to which several replicas write, if no label does.
+
+// SharedByDefault returns the volumes to which a deployment gives volumespec.CopiesAuto, because the replicas of a service
+// share them, as they do under Compose. old is nil for a new service. hasCopies reports whether a volume has separate
+// copies already, which stay as they are.
+func SharedByDefault(old, spec *api.ServiceSpec, hasCopies func(volume string) bool) (names []string) {
+	if spec.GetReplicated() == nil || volumespec.OptsOutOfStay(spec.GetAnnotations()) || isSpread(spec) {
+		return nil
+	}
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		if !volumespec.IsLocalVolume(m) || !replicasWouldMeet(m) {
+			continue
+		}
+		was := writerOfSame(m, old.GetTask())
+		wasShared := volumespec.CopiesOf(was) == volumespec.CopiesShared
+		isPerNode := mount{name: recordName(standIn(&api.Service{Spec: spec}, 1), m.GetSource())}.perNode()
+		switch {
+		case volumespec.CopiesOf(m) == volumespec.CopiesSeparate, isPerNode:
+			return nil // sharing another volume would bring the replicas together on this one
+		case wasShared && (several(spec) || volumespec.WrittenCopies(was) == ""): // scaling down restarts no task
+			names = append(names, m.GetSource())
+		case !several(spec):
+		case was != nil && several(old), volumespec.Stays(spec.GetAnnotations()), hasCopies(m.GetSource()):
+			return nil
+		default:
+			names = append(names, m.GetSource())
+		}
+	}
+	return names
+}
+
+// isSpread reports whether a spec asks for replicas on different nodes.
+func isSpread(spec *api.ServiceSpec) bool {
+	placement := spec.GetTask().GetPlacement()
+	takesHostPort := slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(p *api.PortConfig) bool {
+		return p.GetPublishMode() == api.PortConfig_HOST && p.GetPublishedPort() != 0
+	})
+	return placement.GetMaxReplicas() > 0 || len(placement.GetPreferences()) > 0 || takesHostPort
+}
+
+// SeveralWriters describes each volume to which one replica of a service has written, and to which several would, although
+// no label says how. old is nil for a new service.
+func SeveralWriters(s *store.Snapshot, old, spec *api.ServiceSpec) (texts []string) {
+	if old == nil || spec.GetReplicated() == nil || several(old) || !several(spec) {
+		return nil
+	}
+	rs, name := open(s), spec.GetAnnotations().GetName()
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		was := writerOfSame(m, old.GetTask())
+		isDecided := volumespec.WrittenCopies(m) != "" || volumespec.CopiesOf(was) == volumespec.CopiesShared
+		if !volumespec.IsLocalVolume(m) || was == nil || isDecided || rs.writersOf(m.GetSource(), name) != 1 {
+			continue
+		}
+		effect := "each node would get a separate copy"
+		if volumespec.IsSharedVolume(m) {
+			effect = "they would all write to the same files"
+		}
+		texts = append(texts, fmt.Sprintf("service %s goes from one replica with volume %s to several, and %s. That breaks a database. "+
+			"If they are meant to share their files, as with uploads, give the volume the label %s; for a copy on each node, %s",
+			name, m.GetSource(), effect, SharedLabel, SeparateLabel))
+	}
+	return texts
+}
+
+// writersOf counts the slots of a service that have written to a volume.
+func (rs *recordSet) writersOf(volume, service string) (count int) {
+	for _, u := range rs.get(volume).GetUsers() {
+		if u.GetService() == service && hasWritten(u) {
+			count++
+		}
+	}
+	return count
+}
