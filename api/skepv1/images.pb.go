@@ -454,7 +454,9 @@ type FoundImage struct {
 	// An identifier that is equal for images that differ only in their attestations.
 	Content string `protobuf:"bytes,5,opt,name=content,proto3" json:"content,omitempty"`
 	// When the image was tagged with the name on that node, in Unix nanoseconds; 0 if unknown.
-	NamedAt       int64 `protobuf:"varint,6,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
+	NamedAt int64 `protobuf:"varint,6,opt,name=named_at,json=namedAt,proto3" json:"named_at,omitempty"`
+	// The paths that the image declares with VOLUME.
+	Volumes       []string `protobuf:"bytes,7,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -529,6 +531,13 @@ func (x *FoundImage) GetNamedAt() int64 {
 		return x.NamedAt
 	}
 	return 0
+}
+
+func (x *FoundImage) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
 }
 
 type NeededImagesRequest struct {
@@ -1019,7 +1028,7 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\x06newest\x18\x03 \x01(\bR\x06newest\"W\n" +
 	"\x11FindImageResponse\x12)\n" +
 	"\x05image\x18\x01 \x01(\v2\x13.skep.v1.FoundImageR\x05image\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xa8\x01\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xc2\x01\n" +
 	"\n" +
 	"FoundImage\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1d\n" +
@@ -1028,7 +1037,8 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x1a\n" +
 	"\bplatform\x18\x04 \x01(\tR\bplatform\x12\x18\n" +
 	"\acontent\x18\x05 \x01(\tR\acontent\x12\x19\n" +
-	"\bnamed_at\x18\x06 \x01(\x03R\anamedAt\"O\n" +
+	"\bnamed_at\x18\x06 \x01(\x03R\anamedAt\x12\x18\n" +
+	"\avolumes\x18\a \x03(\tR\avolumes\"O\n" +
 	"\x13NeededImagesRequest\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
 	"\n" +

@@ -360,11 +360,11 @@ func (x *ReadableBackups) GetLocked() bool {
 	return false
 }
 
-// AnonymousVolume describes what a task has written to a volume that the next task does not get.
+// AnonymousVolume describes what a task has written outside the volumes that its user has named.
 type AnonymousVolume struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// Where the task has mounted it.
+	// Where the task has mounted it; "/" for the task's own layer.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	// The number and the size of the files that were created or changed after the image had filled the volume.
 	Files uint64 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
@@ -372,7 +372,11 @@ type AnonymousVolume struct {
 	// True if there was no time to look at all files, so that the numbers are lower bounds.
 	Partial bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
 	// If it has such files: the paths at which the task has mounted named volumes that have no files.
-	EmptyVolumes  []string `protobuf:"bytes,6,rep,name=empty_volumes,json=emptyVolumes,proto3" json:"empty_volumes,omitempty"`
+	EmptyVolumes []string `protobuf:"bytes,6,rep,name=empty_volumes,json=emptyVolumes,proto3" json:"empty_volumes,omitempty"`
+	// True if a deployment has named the volume, so that the next task gets it.
+	Kept bool `protobuf:"varint,7,opt,name=kept,proto3" json:"kept,omitempty"`
+	// A database file. Without one, it is the largest file for the task's own layer, and empty for a volume.
+	Example       string `protobuf:"bytes,8,opt,name=example,proto3" json:"example,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,10 +453,24 @@ func (x *AnonymousVolume) GetEmptyVolumes() []string {
 	return nil
 }
 
+func (x *AnonymousVolume) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *AnonymousVolume) GetExample() string {
+	if x != nil {
+		return x.Example
+	}
+	return ""
+}
+
 // DismissedPaths is the payload of a resource of kind skep.dismissed-paths, named skep.dismissed-paths/SERVICE.
 type DismissedPaths struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The paths of the anonymous volumes whose files status does not note, sorted.
+	// The values of AnonymousVolume.path whose files a user has declared disposable, sorted.
 	Paths         []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2476,14 +2494,16 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x0fReadableBackups\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05files\x18\x02 \x03(\tR\x05files\x12\x16\n" +
-	"\x06locked\x18\x03 \x01(\bR\x06locked\"\xa9\x01\n" +
+	"\x06locked\x18\x03 \x01(\bR\x06locked\"\xd7\x01\n" +
 	"\x0fAnonymousVolume\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x04R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
 	"\apartial\x18\x05 \x01(\bR\apartial\x12#\n" +
-	"\rempty_volumes\x18\x06 \x03(\tR\femptyVolumes\"&\n" +
+	"\rempty_volumes\x18\x06 \x03(\tR\femptyVolumes\x12\x12\n" +
+	"\x04kept\x18\a \x01(\bR\x04kept\x12\x18\n" +
+	"\aexample\x18\b \x01(\tR\aexample\"&\n" +
 	"\x0eDismissedPaths\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xdc\x03\n" +
 	"\tTaskFault\x12\x17\n" +

@@ -39,8 +39,10 @@ type PlanStackRequest struct {
 	Inactive []string `protobuf:"bytes,7,rep,name=inactive,proto3" json:"inactive,omitempty"`
 	// Return only the steps that concern privileged objects, with their privilege and the action keep. Needs the role admin.
 	OnlyPrivileges bool `protobuf:"varint,8,opt,name=only_privileges,json=onlyPrivileges,proto3" json:"only_privileges,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the manager that has resolved the images knows of them, by the name of the service.
+	Images        map[string]*PlannedImage `protobuf:"bytes,9,rep,name=images,proto3" json:"images,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanStackRequest) Reset() {
@@ -129,6 +131,68 @@ func (x *PlanStackRequest) GetOnlyPrivileges() bool {
 	return false
 }
 
+func (x *PlanStackRequest) GetImages() map[string]*PlannedImage {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
+// PlannedImage describes the image that a deployment gives a service.
+type PlannedImage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The paths that it declares with VOLUME.
+	Volumes []string `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// True if it was built or loaded on a node, and is in no registry.
+	OnNodesOnly   bool `protobuf:"varint,2,opt,name=on_nodes_only,json=onNodesOnly,proto3" json:"on_nodes_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlannedImage) Reset() {
+	*x = PlannedImage{}
+	mi := &file_skep_v1_plan_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlannedImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlannedImage) ProtoMessage() {}
+
+func (x *PlannedImage) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_plan_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlannedImage.ProtoReflect.Descriptor instead.
+func (*PlannedImage) Descriptor() ([]byte, []int) {
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PlannedImage) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *PlannedImage) GetOnNodesOnly() bool {
+	if x != nil {
+		return x.OnNodesOnly
+	}
+	return false
+}
+
 type StackPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the plan. It is stable as long as the request and the objects that it would change are the same.
@@ -150,7 +214,7 @@ type StackPlan struct {
 
 func (x *StackPlan) Reset() {
 	*x = StackPlan{}
-	mi := &file_skep_v1_plan_proto_msgTypes[1]
+	mi := &file_skep_v1_plan_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -162,7 +226,7 @@ func (x *StackPlan) String() string {
 func (*StackPlan) ProtoMessage() {}
 
 func (x *StackPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[1]
+	mi := &file_skep_v1_plan_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -175,7 +239,7 @@ func (x *StackPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackPlan.ProtoReflect.Descriptor instead.
 func (*StackPlan) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StackPlan) GetId() string {
@@ -240,7 +304,7 @@ type RequiredConsent struct {
 
 func (x *RequiredConsent) Reset() {
 	*x = RequiredConsent{}
-	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	mi := &file_skep_v1_plan_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -252,7 +316,7 @@ func (x *RequiredConsent) String() string {
 func (*RequiredConsent) ProtoMessage() {}
 
 func (x *RequiredConsent) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[2]
+	mi := &file_skep_v1_plan_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -265,7 +329,7 @@ func (x *RequiredConsent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequiredConsent.ProtoReflect.Descriptor instead.
 func (*RequiredConsent) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RequiredConsent) GetService() string {
@@ -328,7 +392,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_skep_v1_plan_proto_msgTypes[3]
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -340,7 +404,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[3]
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -353,7 +417,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PlannedStep) GetKind() string {
@@ -510,7 +574,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	mi := &file_skep_v1_plan_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +586,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	mi := &file_skep_v1_plan_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +599,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SettingChange) GetWhat() string {
@@ -575,7 +639,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_skep_v1_plan_proto_msgTypes[5]
+	mi := &file_skep_v1_plan_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -587,7 +651,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_plan_proto_msgTypes[5]
+	mi := &file_skep_v1_plan_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -600,7 +664,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_skep_v1_plan_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Warning) GetCode() string {
@@ -635,7 +699,7 @@ var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x15skep/v1/insight.proto\"\xef\x01\n" +
+	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x15skep/v1/insight.proto\"\x80\x03\n" +
 	"\x10PlanStackRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
 	"\x05prune\x18\x02 \x01(\bR\x05prune\x12\x1a\n" +
@@ -644,7 +708,14 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
 	"\binactive\x18\a \x03(\tR\binactive\x12'\n" +
-	"\x0fonly_privileges\x18\b \x01(\bR\x0eonlyPrivileges\"\xa8\x02\n" +
+	"\x0fonly_privileges\x18\b \x01(\bR\x0eonlyPrivileges\x12=\n" +
+	"\x06images\x18\t \x03(\v2%.skep.v1.PlanStackRequest.ImagesEntryR\x06images\x1aP\n" +
+	"\vImagesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.skep.v1.PlannedImageR\x05value:\x028\x01\"L\n" +
+	"\fPlannedImage\x12\x18\n" +
+	"\avolumes\x18\x01 \x03(\tR\avolumes\x12\"\n" +
+	"\ron_nodes_only\x18\x02 \x01(\bR\vonNodesOnly\"\xa8\x02\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
@@ -706,32 +777,36 @@ func file_skep_v1_plan_proto_rawDescGZIP() []byte {
 	return file_skep_v1_plan_proto_rawDescData
 }
 
-var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_skep_v1_plan_proto_goTypes = []any{
 	(*PlanStackRequest)(nil), // 0: skep.v1.PlanStackRequest
-	(*StackPlan)(nil),        // 1: skep.v1.StackPlan
-	(*RequiredConsent)(nil),  // 2: skep.v1.RequiredConsent
-	(*PlannedStep)(nil),      // 3: skep.v1.PlannedStep
-	(*SettingChange)(nil),    // 4: skep.v1.SettingChange
-	(*Warning)(nil),          // 5: skep.v1.Warning
-	(*Refusal)(nil),          // 6: skep.v1.Refusal
-	(*StackGrant)(nil),       // 7: skep.v1.StackGrant
+	(*PlannedImage)(nil),     // 1: skep.v1.PlannedImage
+	(*StackPlan)(nil),        // 2: skep.v1.StackPlan
+	(*RequiredConsent)(nil),  // 3: skep.v1.RequiredConsent
+	(*PlannedStep)(nil),      // 4: skep.v1.PlannedStep
+	(*SettingChange)(nil),    // 5: skep.v1.SettingChange
+	(*Warning)(nil),          // 6: skep.v1.Warning
+	nil,                      // 7: skep.v1.PlanStackRequest.ImagesEntry
+	(*Refusal)(nil),          // 8: skep.v1.Refusal
+	(*StackGrant)(nil),       // 9: skep.v1.StackGrant
 }
 var file_skep_v1_plan_proto_depIdxs = []int32{
-	3, // 0: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
-	5, // 1: skep.v1.StackPlan.warning_details:type_name -> skep.v1.Warning
-	2, // 2: skep.v1.StackPlan.consents:type_name -> skep.v1.RequiredConsent
-	4, // 3: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
-	6, // 4: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
-	5, // 5: skep.v1.PlannedStep.warning_details:type_name -> skep.v1.Warning
-	7, // 6: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
-	0, // 7: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
-	1, // 8: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7,  // 0: skep.v1.PlanStackRequest.images:type_name -> skep.v1.PlanStackRequest.ImagesEntry
+	4,  // 1: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
+	6,  // 2: skep.v1.StackPlan.warning_details:type_name -> skep.v1.Warning
+	3,  // 3: skep.v1.StackPlan.consents:type_name -> skep.v1.RequiredConsent
+	5,  // 4: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
+	8,  // 5: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
+	6,  // 6: skep.v1.PlannedStep.warning_details:type_name -> skep.v1.Warning
+	9,  // 7: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
+	1,  // 8: skep.v1.PlanStackRequest.ImagesEntry.value:type_name -> skep.v1.PlannedImage
+	0,  // 9: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
+	2,  // 10: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
+	10, // [10:11] is the sub-list for method output_type
+	9,  // [9:10] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_plan_proto_init() }
@@ -748,7 +823,7 @@ func file_skep_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_plan_proto_rawDesc), len(file_skep_v1_plan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

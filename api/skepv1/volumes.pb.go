@@ -448,7 +448,7 @@ type SlotVolumesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// After a change: the records as they were before it.
 	Slots []*SlotVolumes `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
-	// After DismissVolumes: the paths of the anonymous volumes that status no longer notes.
+	// After DismissVolumes: the paths whose files now count as disposable; "/" for the tasks' own layers.
 	DismissedPaths []string `protobuf:"bytes,10,rep,name=dismissed_paths,json=dismissedPaths,proto3" json:"dismissed_paths,omitempty"`
 	// After DismissVolumes: the sources of the bind mounts that status no longer reports.
 	DismissedBinds []string `protobuf:"bytes,11,rep,name=dismissed_binds,json=dismissedBinds,proto3" json:"dismissed_binds,omitempty"`

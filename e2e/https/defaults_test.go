@@ -73,14 +73,12 @@ func TestDefaultRelease(t *testing.T) {
 		s.Docker(t, node, "commit", "--change", "VOLUME /data", id, withVolume)
 	}
 	old := w.TaskID(t, "web")
-	if out, err = release(withVolume, "serve", "four"); err != nil {
+	if out, err = release(withVolume, "serve", "four"); err != nil || !strings.Contains(out, "its route is down until the new task is ready") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if replaced := s.Docker(t, "m1", "inspect", "--format", `{{index .Labels "skep.replaces"}}`, w.TaskID(t, "web")); !strings.HasPrefix(replaced, old) {
 		t.Errorf("the new task has not waited for %s to stop, but for %q", old, replaced)
 	}
-	w.Write(t, "compose.yaml", fmt.Sprintf(plainStack, testimage.V1, "serve", "five")+"    volumes: [/uploads]\n")
-	w.Must(t, "", "deploy --resolve-image never --plan", "its route is down until the new task is ready")
 }
 
 // visit requests a URL at w1 ten times a second. The returned function stops that, and describes the failures.

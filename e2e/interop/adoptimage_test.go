@@ -18,7 +18,7 @@ func TestAdoptMovedTag(t *testing.T) {
 	publish(testimage.V1)
 	h.write(t, "app/compose.yaml", `
 services:
-  db: {image: "`+image+`", command: [serve], volumes: ["data:/data"]}
+  db: {image: "`+image+`", command: [serve], volumes: ["data:/data"], pull_policy: missing}
   web: {image: "`+image+`", command: [serve]}
 volumes: {data: }
 `)
@@ -26,7 +26,7 @@ volumes: {data: }
 	h.importing(t, "--project app --stop-source --start")
 	wantTexts(t, h.deploy(t, "app", "--wait"), "unchanged service app_db", "unchanged service app_web")
 	publish(testimage.V2)
-	wantTexts(t, h.deploy(t, "app", "--wait"), "unchanged service app_db", "updated service app_web", "--resolve-image always")
+	wantTexts(t, h.deploy(t, "app", "--wait"), "unchanged service app_db", "updated service app_web")
 	wantTexts(t, h.deploy(t, "app", "--wait", "--resolve-image", "always"), "updated service app_db")
 	h.importing(t, "--project app --back --dry-run", "OLDER IMAGE")
 	if h.running(t, "d1") != "" {

@@ -5,10 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/e2e/testimage"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 )
 
@@ -80,28 +78,4 @@ volumes: {db: }
 	if list := restic("snapshots", "--json"); strings.Contains(list, "short_id") {
 		t.Errorf("the backups were not deleted: %s", list)
 	}
-}
-
-// TestBackupOfWrongPath mounts a volume above the one that the image declares, so that it stays empty.
-func TestBackupOfWrongPath(t *testing.T) {
-	t.Parallel()
-	s, archive := newBackupSwarm(t, 1, 0), filepath.Join(t.TempDir(), "files.tar")
-	s.Docker(t, "m1", "export", "-o", archive, s.Docker(t, "m1", "create", testimage.V1, "serve"))
-	s.Docker(t, "m1", "import", "-c", "ENV PATH=/bin", "-c", "VOLUME /db/data", archive, "skep.test/db:1")
-	compose := `
-services:
-  db: {image: "skep.test/db:1", init: true, command: [sleep, "1000"], volumes: ["data:/db"], deploy: {labels: {skep.backup: "` + yearly + `"}}}
-volumes: {data: }
-`
-	p := s.NewProject(t, "shop", compose)
-	p.Must(t, "", harness.DeployAndWait)
-	s.ExecInTask(t, "m1", "shop_db", "sh", "-c", "sleep 1; printf orders >/db/data/rows")
-	p.Write(t, "compose.yaml", strings.Replace(compose, "1000", "2000", 1))
-	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "--accept") {
-		t.Fatalf("the deployment did not need consent: %v\n%s", err, out)
-	}
-	p.WantFiles(t, "db", "orders", "/db/data/rows")
-	s.WantProblem(t, "m1", time.Minute, "meant to be mounted at /db/data")
-	s.must(t, "volume dismiss shop_db", "/db/data")
-	p.Must(t, "", harness.DeployAndWait)
 }

@@ -32,6 +32,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	gitScenario,
 	userScenario,
 	deploymentScenario,
+	anonymousScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under

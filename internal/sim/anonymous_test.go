@@ -50,6 +50,6 @@ func TestAnonymousVolume(t *testing.T) {
 		w.await("status notes the file", time.Minute, noted(true))
 		w.check(w.volume("dismiss", "web"))
 		w.check(noted(false)())
-		plan("after the dismissal", true)
+		plan("after the dismissal", false)
 	})
 }

@@ -154,8 +154,9 @@ func mountWarnings(old, spec *api.ServiceSpec) (list []warning.Warning) {
 }
 
 // HoldsData reports whether a mount may have data that tasks have written, and that their successors expect.
+// Implicit volumes do not count: a plan looks at their files.
 func HoldsData(m *api.Mount) bool {
-	return volumespec.PersistsWrites(m) && (m.GetType() != api.Mount_BIND || hostpath.MayHoldData(m.GetSource()))
+	return volumespec.PersistsWrites(m) && !volumespec.IsImplicit(m) && (m.GetType() != api.Mount_BIND || hostpath.MayHoldData(m.GetSource()))
 }
 
 func subpathOf(m *api.Mount) string { return path.Clean(m.GetVolumeOptions().GetSubpath()) }

@@ -136,7 +136,8 @@ func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Ch
 						continue
 					}
 					if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
-						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) && !volumespec.KeepsUntilMoved(n, t.GetServiceAnnotations()) ||
+						n := tx.Snapshot().Node(t.GetNodeId())
+						if !model.TakesTasks(n) && !volumespec.KeepsUntilMoved(n, t.GetServiceAnnotations(), t.GetSpec()) ||
 							!netspec.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) ||
 							volumes.AwaitedRestore(tx.Snapshot(), t, t.GetNodeId()) != "" {
 							back = append(back, tx.Snapshot().Task(t.GetId()))

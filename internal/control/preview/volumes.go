@@ -22,7 +22,8 @@ import (
 func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) {
 	for _, record := range volumes.List(s, "") {
 		service := volumes.Service(s, record)
-		if record.GetCurrent().GetNodeId() != drained.GetId() || !volumespec.MovesData(service.GetSpec().GetAnnotations()) {
+		moved := volumespec.MovesData(service.GetSpec().GetAnnotations(), service.GetSpec().GetTask())
+		if record.GetCurrent().GetNodeId() != drained.GetId() || !moved || transfers.IsIdle(s, record) {
 			continue
 		}
 		m := cmp.Or(moves[service.GetId()], newMove(s, service))

@@ -158,7 +158,7 @@ func (m *Mover) Run(ctx context.Context) error {
 func concerns(e model.Event) bool {
 	switch o := e.New.(type) {
 	case *api.Service:
-		return volumespec.MovesData(o.GetSpec().GetAnnotations())
+		return volumespec.MovesData(o.GetSpec().GetAnnotations(), o.GetSpec().GetTask())
 	case *api.Node:
 		old, _ := e.Old.(*api.Node)
 		return old.GetSpec().GetAvailability() != o.GetSpec().GetAvailability() || old.GetStatus().GetState() != o.GetStatus().GetState()

@@ -235,7 +235,8 @@ func internal() []Label {
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
 	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial, Adopted, AdoptedImage)
-	add([]Object{Volume}, ImportSource)
+	add([]Object{Volume}, ImportSource, volumespec.ImplicitLabel)
+	add([]Object{Service}, volumespec.KeptFilesLabel)
 	return out
 }
 

@@ -74,7 +74,7 @@ func Headlines() map[string]string {
 		BackupFailed:             "a backup failed",
 		BackupLate:               "a backup is late",
 		BackupIncomplete:         "the backups are incomplete",
-		BackupWrongPath:          "the backups miss the data",
+		BackupWrongPath:          "data is outside its volume",
 		BackupMissing:            "a backup is missing",
 		BackupUnreadable:         "a backup is unreadable",
 		BackupNotPruned:          "old backups are not removed",

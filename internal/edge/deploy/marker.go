@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
 )
@@ -22,14 +23,17 @@ func markDefaults(ready *readyService) {
 	ready.spec.Labels = labels
 }
 
-// Unmarked returns a stored spec as its files had it: without that label, and with an order only if they asked for one.
+// Unmarked returns a stored spec as its files had it: without that label and the names of implicit volumes, and with an
+// order only if they asked for one.
 func Unmarked(spec swarm.ServiceSpec) swarm.ServiceSpec {
 	a := &api.Annotations{Labels: spec.Labels}
 	if !workload.HasDefaults(a) {
 		return spec
 	}
+	spec = unnameImplicit(spec)
 	spec.Labels = maps.Clone(spec.Labels)
 	delete(spec.Labels, workload.DefaultsLabel)
+	delete(spec.Labels, volumespec.KeptFilesLabel)
 	withOrder := func(c *swarm.UpdateConfig, order swarm.UpdateOrder) *swarm.UpdateConfig {
 		edited := *cmp.Or(c, &swarm.UpdateConfig{Parallelism: 1})
 		edited.Order = order

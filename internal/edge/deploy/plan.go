@@ -61,6 +61,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	p.kept = map[objectKey]bool{}
 	for _, step := range plan.GetSteps() {
 		p.dropJudgedWarnings(step)
+		p.allowMovedLatest(step)
 		key := objectKey{step.GetKind(), step.GetName()}
 		if step.GetAction() == specdiff.PlanKeep {
 			_, p.kept[key] = p.lookups.Load(key)
@@ -75,6 +76,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 		step, isBuilt := services[s.spec.Name], slices.Contains(p.built, tagOf(s.spec.TaskTemplate.ContainerSpec.Image))
 		if s.before != nil {
 			s.unchanged, s.reason = step.GetUnchanged(), p.stack.Mask.Text(restartReason(step, isBuilt))
+			s.askedPaths = askedPaths(step)
 		}
 	}
 	plan.Consents = slices.DeleteFunc(plan.Consents, func(c *skepv1.RequiredConsent) bool { return slices.Contains(p.muted, c.GetText()) })

@@ -36,7 +36,7 @@ func (p *Deployment) resolution(ctx context.Context, spec swarm.ServiceSpec) Res
 	case compose.PullNever:
 		return ResolveNever
 	case compose.PullMissing:
-		if _, ok := p.serviceWith(ctx, spec.Name, image); ok && !strings.HasSuffix(image, ":latest") {
+		if _, ok := p.serviceWith(ctx, spec.Name, image); ok {
 			return ResolveChanged
 		}
 	case compose.PullRefresh:
@@ -58,6 +58,18 @@ func (p *Deployment) pullPolicy(service string) compose.PullPolicy {
 		}
 	}
 	return compose.PullPolicy{}
+}
+
+// allowMovedLatest removes the swarm's question about a moved tag latest, if an option or a pull_policy has answered it.
+func (p *Deployment) allowMovedLatest(step *skepv1.PlannedStep) {
+	all := warning.OfStep(step)
+	isMoved := func(w warning.Warning) bool { return w.Code == warning.LatestMoved }
+	isAnswered := p.o.Resolve != ResolveAuto || p.pullPolicy(step.GetName()).Mode != compose.PullDefault
+	if isAnswered && slices.ContainsFunc(all, isMoved) {
+		p.muted = append(p.muted, warning.Texts(warning.Filter(all, isMoved))...)
+		step.Warnings, step.WarningDetails = nil, nil
+		warning.AddToStep(step, slices.DeleteFunc(all, isMoved))
+	}
 }
 
 // serviceWith returns a service if it exists, and no other client has given it another tag than that of image.

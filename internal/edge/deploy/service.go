@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/task/affinity"
@@ -24,7 +25,7 @@ type readyService struct {
 	spec swarm.ServiceSpec
 	// auth are the credentials for its image, for the API; "" for none.
 	auth string
-	// before is the existing service, or nil.
+	// before is the existing service without its implicit volumes, or nil.
 	before *swarm.Service
 	// replaces is the digest of its spec, or "".
 	replaces string
@@ -34,6 +35,8 @@ type readyService struct {
 	unchanged bool
 	// reason says why the update replaces its tasks, according to the plan; "" if it replaces none.
 	reason string
+	// askedPaths are the implicit volumes about whose files the plan asks. A submission means that they are kept.
+	askedPaths []string
 }
 
 // prepare inspects the existing services and resolves image digests.
@@ -61,6 +64,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 				s.Spec.Name, p.stack.Name)
 		default:
 			one.before, one.replaces = &have, skepclient.SpecDigest(have.Spec)
+			have.Spec, one.spec = withoutImplicit(have.Spec), withKeptFiles(one.spec, volumespec.KeptFiles(have.Spec.Labels))
 			// The label alone must not change a service that an earlier version or Docker's client deployed.
 			if p.runsOnce(s) && have.Spec.Labels[workload.RunOnceLabel] != "" {
 				one.spec = markRunOnce(one.spec)
@@ -100,10 +104,11 @@ func (p *Deployment) warnOfPartners() {
 
 // specOf returns the spec that the deployment writes for a service.
 func (p *Deployment) specOf(s compose.Service) swarm.ServiceSpec {
+	spec := withKeptFiles(p.ready[s.Key].spec, p.ready[s.Key].askedPaths)
 	if p.runsOnce(s) {
-		return markRunOnce(p.ready[s.Key].spec)
+		return markRunOnce(spec)
 	}
-	return p.ready[s.Key].spec
+	return spec
 }
 
 // runsOnce reports whether another service waits for the completion of one that is not a job.

@@ -41,3 +41,28 @@ func (a *lookups) get(digest string) (i lookup, known bool) {
 	i = a.all[digest]
 	return i, time.Now().Before(i.until)
 }
+
+// maxDeclarations bounds the images in declarations, which is emptied when it is full.
+const maxDeclarations = 1024
+
+// declarations caches the VOLUMEs of images with a digest, which never change. Registries limit the requests for them.
+type declarations struct {
+	mu    sync.Mutex
+	paths map[string][]string // by image
+}
+
+func (d *declarations) note(image string, paths []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.paths == nil || len(d.paths) >= maxDeclarations {
+		d.paths = map[string][]string{}
+	}
+	d.paths[image] = paths
+}
+
+func (d *declarations) get(image string) (paths []string, known bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	paths, known = d.paths[image]
+	return paths, known
+}

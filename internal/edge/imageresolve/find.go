@@ -154,7 +154,9 @@ func (a *Resolver) imageElsewhere(ctx context.Context, ref string) (*registry.Di
 	found := &registry.DistributionInspect{
 		Descriptor: ocispec.Descriptor{MediaType: image.GetMediaType(), Digest: godigest.Digest(image.GetDigest()), Size: image.GetSize()},
 	}
-	found.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: image.GetContent()}
+	found.Descriptor.Annotations = map[string]string{
+		runtime.ContentAnnotation: image.GetContent(), runtime.VolumesAnnotation: runtime.VolumesValue(image.GetVolumes()),
+	}
 	if platform, err := platforms.Parse(image.GetPlatform()); err == nil { // else any node may try
 		found.Platforms = []ocispec.Platform{platform}
 	}

@@ -34,6 +34,8 @@ type Resolver struct {
 	manager cluster.Manager
 	local   Local // nil if this node runs no containers
 	images  lookups
+	// declared has the VOLUMEs of the images that this node lacks.
+	declared declarations
 }
 
 // New returns a Resolver. local may be nil.

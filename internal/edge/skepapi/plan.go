@@ -1,6 +1,7 @@
 package skepapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -92,7 +93,7 @@ func (a *API) planRequest(
 			return nil, err
 		}
 	}
-	found := make([][]string, len(specs))
+	found, images, errs := make([][]string, len(specs)), make([]*skepv1.PlannedImage, len(specs)), make([]error, len(specs))
 	imageresolve.ForEach(specs, func(i int, spec *api.ServiceSpec) {
 		if body.OnlyPrivileges {
 			return
@@ -103,8 +104,18 @@ func (a *API) planRequest(
 			old = nil
 		}
 		found[i] = a.Images.Preview(ctx, old.GetSpec(), spec, imageresolve.RequestOf(r))
+		if body.Stack != "" {
+			images[i], errs[i] = a.Images.NameVolumes(ctx, old.GetSpec(), spec, imageresolve.RequestOf(r))
+		}
 	})
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
+	}
+	req.Images = map[string]*skepv1.PlannedImage{}
 	for i, spec := range specs {
+		if images[i] != nil {
+			req.Images[spec.GetAnnotations().GetName()] = images[i]
+		}
 		warnings[spec.GetAnnotations().GetName()] = found[i]
 		if err := add(&req.Services, spec); err != nil {
 			return nil, err

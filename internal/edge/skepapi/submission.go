@@ -142,7 +142,8 @@ func (a *API) completeDefinition(
 	return warnings, err
 }
 
-// prepareImages does for the images of a service what its update would do on this manager.
+// prepareImages does for the images of a service what its update would do on this manager, and names its
+// anonymous volumes.
 func (a *API) prepareImages(
 	ctx context.Context, definition *skepv1.ServiceDefinition, old, spec *api.ServiceSpec,
 ) (warnings []string, err error) {
@@ -157,10 +158,16 @@ func (a *API) prepareImages(
 		container.PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: login}
 	}
 	if definition.GetUnchanged() {
-		return append(a.Images.Preview(ctx, old, spec, request), a.Images.Refresh(ctx, spec)...), nil
+		warnings = append(a.Images.Preview(ctx, old, spec, request), a.Images.Refresh(ctx, spec)...)
+	} else {
+		_, prepared, err := a.Images.Prepare(ctx, old, spec, request)
+		if err != nil {
+			return nil, err
+		}
+		warnings = prepared.Warnings
 	}
-	_, prepared, err := a.Images.Prepare(ctx, old, spec, request)
-	return prepared.Warnings, err
+	_, err = a.Images.NameVolumes(ctx, old, spec, request)
+	return warnings, err
 }
 
 // digestOf identifies what a deployment deploys, regardless of what the swarm has now. Specs refer to secrets and configs

@@ -7,16 +7,18 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"golang.org/x/sys/unix"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/storage/anonymous"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 	"github.com/skep-dev/skep/internal/worker/safepath"
@@ -29,9 +31,12 @@ const (
 	measurePause = 500
 	// measureTime bounds one measurement. A deployment may be waiting for it.
 	measureTime = time.Second
+	// strayBytes is how much a task may write to its own layer before that looks like data.
+	strayBytes = 1e6
 )
 
-// anonymousVolumes knows the writable anonymous volumes of the tasks that are starting or running.
+// anonymousVolumes knows where the tasks that are starting or running may write outside the volumes that their users
+// have named: their anonymous and implicit volumes, and the own layers of those with named ones.
 type anonymousVolumes struct {
 	// added is signaled when a task is added. The leader must learn of it before the task writes.
 	added chan struct{}
@@ -41,24 +46,36 @@ type anonymousVolumes struct {
 }
 
 type anonymousTask struct {
+	// names are those of the volumes. The ID of the container stands for its own layer.
 	names []string
-	// named has the names of its writable named volumes, by the paths of their mounts.
+	// named has the names of its other writable volumes, by the paths of their mounts.
 	named map[string]string
 	// measured has an entry for each name. It is replaced, never modified.
 	measured []*skepv1.AnonymousVolume
 	due      time.Time
 }
 
-// add records the anonymous volumes of a task's container, if it has any.
+// add records those places of a task's container, if it has any.
 func (a *anonymousVolumes) add(taskID string, c *container.InspectResponse) {
 	t := &anonymousTask{named: map[string]string{}}
+	place := func(name, path string, kept bool) {
+		t.names, t.measured = append(t.names, name), append(t.measured, &skepv1.AnonymousVolume{TaskId: taskID, Path: path, Kept: kept})
+	}
 	for _, m := range c.Mounts {
-		named := func(asked mount.Mount) bool { return asked.Source == m.Name }
-		if m.Type == mount.TypeVolume && m.RW && docker.IsContainerID(m.Name) && !slices.ContainsFunc(c.HostConfig.Mounts, named) {
-			t.names, t.measured = append(t.names, m.Name), append(t.measured, &skepv1.AnonymousVolume{TaskId: taskID, Path: m.Destination})
-		} else if m.Type == mount.TypeVolume && m.RW {
+		if m.Type != mount.TypeVolume || !m.RW {
+			continue
+		}
+		switch i := slices.IndexFunc(c.HostConfig.Mounts, func(asked mount.Mount) bool { return asked.Source == m.Name }); {
+		case i < 0 && docker.IsContainerID(m.Name):
+			place(m.Name, m.Destination, false)
+		case i >= 0 && isImplicit(c.HostConfig.Mounts[i]):
+			place(m.Name, m.Destination, true)
+		default:
 			t.named[m.Destination] = m.Name
 		}
+	}
+	if len(t.named) > 0 {
+		place(c.ID, anonymous.Layer, false)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -70,6 +87,10 @@ func (a *anonymousVolumes) add(taskID string, c *container.InspectResponse) {
 	case a.added <- struct{}{}:
 	default: // already signaled
 	}
+}
+
+func isImplicit(m mount.Mount) bool {
+	return m.VolumeOptions != nil && m.VolumeOptions.Labels[volumespec.ImplicitLabel] != ""
 }
 
 // list returns the last measurements of the tasks for which keep is true, by task ID.
@@ -107,7 +128,7 @@ func (w *worker) watchAnonymous(ctx context.Context) {
 				delete(a.tasks, id)
 				a.mu.Unlock()
 			} else if !time.Now().Before(at) {
-				w.measureTask(ctx, id)
+				w.measureTask(ctx, id, false)
 			}
 		}
 	}
@@ -117,14 +138,15 @@ func (w *worker) watchAnonymous(ctx context.Context) {
 func (w *worker) measureAnonymous(ctx context.Context, taskIDs []string) []*skepv1.AnonymousVolume {
 	var group sync.WaitGroup
 	for _, id := range taskIDs {
-		group.Go(func() { w.measureTask(ctx, id) })
+		group.Go(func() { w.measureTask(ctx, id, true) })
 	}
 	group.Wait()
 	return w.anonymous.list(func(id string) bool { return slices.Contains(taskIDs, id) })
 }
 
 // measureTask measures a task's volumes concurrently, so that a large one does not use up the time of the others.
-func (w *worker) measureTask(ctx context.Context, id string) {
+// Only plans need its implicit volumes.
+func (w *worker) measureTask(ctx context.Context, id string, withImplicit bool) {
 	a, began := &w.anonymous, time.Now()
 	a.mu.Lock()
 	t := a.tasks[id]
@@ -136,27 +158,55 @@ func (w *worker) measureTask(ctx context.Context, id string) {
 	a.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, measureTime)
 	defer cancel()
+	empty := w.withoutFiles(ctx, t.named)
 	var group sync.WaitGroup
-	for i, name := range t.names {
+	for i, last := range measured {
+		if last.GetKept() && !withImplicit {
+			continue
+		}
 		group.Go(func() {
-			files, bytes, err := w.cfg.Engine.WrittenFiles(ctx, name)
-			if err == nil || errors.Is(err, context.DeadlineExceeded) && files >= measured[i].GetFiles() {
-				measured[i] = &skepv1.AnonymousVolume{
-					TaskId: id, Path: measured[i].GetPath(), Files: files, Bytes: bytes, Partial: err != nil,
-				}
+			var written runtime.Written
+			var err error
+			if last.GetPath() == anonymous.Layer {
+				written, err = w.strayFiles(ctx, t.names[i], len(empty), len(t.named))
+			} else {
+				written, err = w.cfg.Engine.WrittenFiles(ctx, t.names[i])
+			}
+			if err != nil && (!errors.Is(err, context.DeadlineExceeded) || written.Files < last.GetFiles()) {
+				return
+			}
+			measured[i] = &skepv1.AnonymousVolume{
+				TaskId: id, Path: last.GetPath(), Kept: last.GetKept(), Files: written.Files, Bytes: written.Bytes, Partial: err != nil,
+				Example: strings.ToValidUTF8(written.Database, "?"),
+			}
+			if written.Files > 0 {
+				measured[i].EmptyVolumes = empty
 			}
 		})
 	}
 	group.Wait()
-	for i, v := range measured {
-		if v.GetFiles() > 0 {
-			measured[i] = proto.CloneOf(v)
-			measured[i].EmptyVolumes = w.withoutFiles(context.WithoutCancel(ctx), t.named)
-		}
-	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t.measured, t.due = measured, time.Now().Add(measurePause*time.Since(began))
+}
+
+// strayFiles returns the files in a container's own layer if they look like the data that its empty volumes lack: a
+// database, or more than strayBytes while all of them are empty. In the latter case the largest file stands for the
+// database.
+func (w *worker) strayFiles(ctx context.Context, containerID string, empty, volumes int) (runtime.Written, error) {
+	engine, ok := w.cfg.Engine.(runtime.LayerMeasurer)
+	if !ok || empty == 0 {
+		return runtime.Written{}, nil
+	}
+	written, err := engine.WrittenToLayer(ctx, containerID)
+	switch {
+	case written.Database != "":
+	case written.Bytes > strayBytes && empty == volumes:
+		written.Database = written.Largest
+	default:
+		return runtime.Written{}, err
+	}
+	return written, err
 }
 
 // withoutFiles returns the paths of those volumes that have at most directories, such as the mount point of another.
@@ -165,8 +215,6 @@ func (w *worker) withoutFiles(ctx context.Context, byPath map[string]string) (pa
 	if !ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, measureTime)
-	defer cancel()
 	for _, path := range slices.Sorted(maps.Keys(byPath)) {
 		dir, err := engine.VolumeDir(ctx, byPath[path], "")
 		if err != nil { // it has a driver

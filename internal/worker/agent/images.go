@@ -114,6 +114,7 @@ func (a *Agent) ownImage(ctx context.Context, name string) (*skepv1.FoundImage, 
 	d := found.Descriptor
 	out := &skepv1.FoundImage{
 		Digest: d.Digest.String(), MediaType: d.MediaType, Size: d.Size, Content: d.Annotations[runtime.ContentAnnotation],
+		Volumes: runtime.DeclaredVolumes(found),
 	}
 	out.NamedAt, _ = strconv.ParseInt(d.Annotations[runtime.NamedAnnotation], 10, 64) // 0 is unknown
 	if len(found.Platforms) > 0 {

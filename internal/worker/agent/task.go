@@ -495,6 +495,9 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 		return err
 	}
 	m.waitBecause("")
+	if err := m.renewVolumes(ctx, task, id); err != nil {
+		return err
+	}
 	release, err := m.slot(ctx, m.w.starting) // after the manager calls, which must not block other tasks
 	if err != nil {
 		return err
@@ -690,6 +693,10 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 
 // dispose removes the container and deletes the task. It reports whether it succeeded.
 func (m *managed) dispose(ctx context.Context) bool {
+	if ended, _ := m.current(); m.w.hasHeir(ended) {
+		m.pause(ctx, time.Second)
+		return false
+	}
 	release, err := m.slot(ctx, m.w.removing)
 	if err != nil {
 		return false

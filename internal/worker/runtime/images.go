@@ -132,6 +132,10 @@ const (
 	ContentAnnotation = "dev.skep.content"
 	// NamedAnnotation is when a local image got the name that was asked for, in nanoseconds of Unix time.
 	NamedAnnotation = "dev.skep.named"
+	// VolumesAnnotation has the paths that an image declares with VOLUME, for DeclaredVolumes.
+	VolumesAnnotation = "dev.skep.volumes"
+	// ManifestAnnotation replaces it for an index in a registry. It is the digest of the image for one platform.
+	ManifestAnnotation = "dev.skep.manifest"
 )
 
 // ImageSource opens a file of one image from an offset on.

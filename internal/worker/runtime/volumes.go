@@ -19,9 +19,9 @@ type VolumeContents interface {
 	// VolumeEmpty reports whether a volume has no entry but lost+found. It is false for a volume whose data is not on
 	// this node's disk.
 	VolumeEmpty(ctx context.Context, name string) (bool, error)
-	// WrittenFiles returns the number and the size of the files in an anonymous volume that were created or modified
+	// WrittenFiles describes the files in an anonymous or implicit volume that were created or modified
 	// after the image had filled it. If ctx ends, it returns what it has counted with the error of ctx.
-	WrittenFiles(ctx context.Context, name string) (files, bytes uint64, _ error)
+	WrittenFiles(ctx context.Context, name string) (Written, error)
 }
 
 // Volumes keeps local volumes, directories under the data root.

@@ -23,8 +23,8 @@ func (t *stackTrial) noteOverlaps(anonymous map[*skepv1.PlannedStep][]*skepv1.An
 		updated := after.Service(after.IDByName(model.Services, step.GetName()))
 		if len(anonymous[step]) == 0 {
 			t.noteOverlap(step, updated)
+			t.noteOutage(step, updated)
 		}
-		t.noteOutage(step, updated)
 	}
 }
 

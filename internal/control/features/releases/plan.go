@@ -96,8 +96,9 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if err := t.run(req); err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	t.judgeDeclaredVolumes(req.GetImages())
 	anonymous := t.measureAnonymous(p.MeasureAnonymous)
-	t.warnOfAnonymous(anonymous)
+	t.warnOfAnonymous(anonymous, req.GetImages())
 	t.noteOverlaps(anonymous)
 	plan := &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,

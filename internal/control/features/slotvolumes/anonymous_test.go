@@ -34,3 +34,21 @@ func TestScopedUserDismissesAnonymousVolumes(t *testing.T) {
 		t.Errorf("dismissed %v of the user's service, and %v of another", own, other)
 	}
 }
+
+func TestDismissalSparesDatabases(t *testing.T) {
+	anna, _, state := fixture.Teams(t)
+	server := slotvolumes.New(state, rand.Reader, nil)
+	server.MeasureAnonymous = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume {
+		return []*skepv1.AnonymousVolume{
+			{Path: anonymous.Layer, Files: 1}, {Path: "/code", Files: 1, Kept: true}, {Path: "/db", Files: 1, Kept: true, Example: "/PG_VERSION"},
+		}
+	}
+	for _, want := range [][]string{{anonymous.Layer}, {anonymous.Layer, "/code"}} { // the first time is for the problem in status
+		if _, err := server.DismissVolumes(anna, &skepv1.SlotSelector{Service: "shop_web"}); err != nil {
+			t.Fatal(err)
+		}
+		if got := anonymous.Dismissed(state.View(), "shop_web"); !slices.Equal(got, want) {
+			t.Errorf("dismissed %v, want %v", got, want)
+		}
+	}
+}

@@ -43,8 +43,9 @@ func FormerMounts(t *api.Task) map[string]FormerMount {
 // A source that the service has dropped counts only if no other is left, as the program may no longer need it.
 func SetFormerMounts(t, previous *api.Task) {
 	spec, former := t.GetSpec(), map[string]FormerMount{}
+	hasOtherData := slices.ContainsFunc(spec.GetContainer().GetMounts(), persistsInNamed)
 	keep := func(target string, m FormerMount) {
-		if !mountReplaced(spec, target, m.Source) && (MountTarget(spec, m.Source) != "" || !HasWritableMount(spec)) {
+		if !mountReplaced(spec, target, m.Source) && (MountTarget(spec, m.Source) != "" || !hasOtherData) {
 			former[target] = m
 		}
 	}
@@ -58,7 +59,7 @@ func SetFormerMounts(t, previous *api.Task) {
 		keep(target, m)
 	}
 	for _, m := range previous.GetSpec().GetContainer().GetMounts() {
-		if PersistsWrites(m) {
+		if persistsInNamed(m) {
 			keep(path.Clean(m.GetTarget()), FormerMount{Source: m.GetSource()})
 		}
 	}
@@ -67,6 +68,9 @@ func SetFormerMounts(t, previous *api.Task) {
 		model.SetTaskLabel(t, FormerMountsLabel, string(value))
 	}
 }
+
+// persistsInNamed is PersistsWrites for the mounts that a user has chosen.
+func persistsInNamed(m *api.Mount) bool { return PersistsWrites(m) && !IsImplicit(m) }
 
 // MountTarget returns the path at which a task can write to a source, or "".
 func MountTarget(spec *api.TaskSpec, source string) string {
@@ -83,6 +87,6 @@ func MountTarget(spec *api.TaskSpec, source string) string {
 func mountReplaced(spec *api.TaskSpec, target, source string) bool {
 	return slices.ContainsFunc(spec.GetContainer().GetMounts(), func(m *api.Mount) bool {
 		at := path.Clean(m.GetTarget())
-		return at == target || m.GetSource() != source && strings.HasPrefix(target, at+"/")
+		return !IsImplicit(m) && (at == target || m.GetSource() != source && strings.HasPrefix(target, at+"/"))
 	})
 }

@@ -39,15 +39,20 @@ func HasStandby(service *api.Annotations) bool {
 	return service.GetLabels()[StandbyIntervalLabel] != ""
 }
 
-// MovesData reports whether a service's annotations have MoveDataLabel, and do not opt out of StayLabel.
-func MovesData(service *api.Annotations) bool {
+// MovesData reports whether a drain moves the volumes of a service's tasks: it has MoveDataLabel or only implicit
+// volumes, and does not opt out of StayLabel.
+func MovesData(service *api.Annotations, spec *api.TaskSpec) bool {
+	return asksForMoves(service) || !OptsOutOfStay(service) && hasOnlyImplicit(service, spec)
+}
+
+func asksForMoves(service *api.Annotations) bool {
 	return !OptsOutOfStay(service) && service.GetLabels()[MoveDataLabel] == "true"
 }
 
 // GuardsData reports whether a service's labels ask for moves, backups or a standby, so that only a user may give up its
 // data.
 func GuardsData(service *api.Annotations) bool {
-	return MovesData(service) || HasStandby(service) || HasBackupSchedule(service)
+	return asksForMoves(service) || HasStandby(service) || HasBackupSchedule(service)
 }
 
 // HasBackupSchedule reports whether a service's annotations have a schedule in BackupLabel.
@@ -57,7 +62,7 @@ func HasBackupSchedule(service *api.Annotations) bool {
 }
 
 // KeepsUntilMoved reports whether a node is drained, but still runs a service's tasks until their data has moved.
-func KeepsUntilMoved(n *api.Node, service *api.Annotations) bool {
-	return MovesData(service) && n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && nodespec.DrainOf(n) != nodespec.DrainForced &&
-		n.GetStatus().GetState() != api.NodeStatus_DOWN
+func KeepsUntilMoved(n *api.Node, service *api.Annotations, spec *api.TaskSpec) bool {
+	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && nodespec.DrainOf(n) != nodespec.DrainForced &&
+		MovesData(service, spec) && n.GetStatus().GetState() != api.NodeStatus_DOWN
 }

@@ -107,7 +107,7 @@ func (sc *scope) keepMounts(p *Plan) {
 		for _, m := range now.GetTask().GetContainer().GetMounts() {
 			isSeen := slices.ContainsFunc(heirs, func(heir *Step) bool { return hasMount(heir.Spec.GetTask(), m) })
 			hasData := volumespec.PersistsWrites(m) && (m.GetType() != api.Mount_BIND || hostdirs.IsWritten(m))
-			if hasData && !isSeen && sc.hasBeenReadyWith(step.Service, m) {
+			if hasData && !volumespec.IsImplicit(m) && !isSeen && sc.hasBeenReadyWith(step.Service, m) {
 				p.keepUnlessAccepted(step, "it would no longer see its data in "+m.GetSource())
 				break
 			}

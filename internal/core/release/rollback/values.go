@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/storage/anonymous"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/orch"
 )
@@ -113,6 +114,7 @@ func (sc *scope) replacementOf(r *api.SecretReference) *api.Secret {
 func (sc *scope) restored(service *api.Service, revision *api.ServiceSpec) *api.ServiceSpec {
 	if service != nil {
 		revision = releasedefaults.Keep(service.GetSpec(), adoptedspec.Keep(service.GetSpec(), revision))
+		revision = anonymous.Keep(service.GetSpec(), revision)
 	}
 	spec := WithCurrentPayloads(sc.s, revision)
 	undoesRotation := undoesFailedRotation(sc.s, service, revision)

@@ -1,11 +1,9 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/storage/anonymous"
 )
@@ -15,7 +13,7 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 	return slices.DeleteFunc(e.anonymousFiles(), func(p *skepv1.Problem) bool { return p.GetCode() != problemcode.AnonymousVolume })
 }
 
-// wrongPathProblems reports those of these files in whose place backups store an empty volume.
+// wrongPathProblems reports the files that end with their tasks, while a protected volume is empty.
 func wrongPathProblems(e *evaluation) []*skepv1.Problem {
 	return slices.DeleteFunc(e.anonymousFiles(), func(p *skepv1.Problem) bool { return p.GetCode() != problemcode.BackupWrongPath })
 }
@@ -24,7 +22,7 @@ func (e *evaluation) anonymousFiles() (list []*skepv1.Problem) {
 	byService := map[string][]*skepv1.AnonymousVolume{}
 	for n, report := range e.reports() {
 		for _, v := range report.GetAnonymousVolumes() {
-			if t := e.State.Task(v.GetTaskId()); t.GetNodeId() == n.GetId() && anonymous.Runs(t) {
+			if t := e.State.Task(v.GetTaskId()); t.GetNodeId() == n.GetId() && anonymous.Runs(t) && !v.GetKept() {
 				byService[t.GetServiceId()] = append(byService[t.GetServiceId()], v)
 			}
 		}
@@ -40,11 +38,17 @@ func (e *evaluation) anonymousFiles() (list []*skepv1.Problem) {
 			p := &skepv1.Problem{
 				Code: problemcode.AnonymousVolume, Kind: OfServices, Names: []string{s.GetName()}, Command: "skep volume dismiss " + s.GetName(),
 			}
-			text := anonymous.Describe(s.GetName(), v) + ", which its next task does not get"
-			if why := backups.WrongPath(e.State, s.record, v); why != "" {
+			text, advice := anonymous.Describe(s.GetName(), v)+", which its next task does not get", anonymous.Advice(s.GetName())
+			switch why := anonymous.WrongPath(e.State, s.record, v); {
+			case why != "":
 				p.Code, p.Severity, text = problemcode.BackupWrongPath, Soon, text+", and "+why
+			case v.GetPath() == anonymous.Layer:
+				continue
 			}
-			p.Text = fmt.Sprintf("%s. %s; if they are temporary, run `%s`", text, anonymous.Advice, p.GetCommand())
+			if v.GetPath() != anonymous.Layer && anonymous.Keeps(s.record.GetSpec()) {
+				advice = "To keep the files, deploy its stack again, once all nodes run this version of Skep"
+			}
+			p.Text = text + ". " + advice
 			list = append(list, p)
 		}
 	}

@@ -1,9 +1,11 @@
-// Package anonymous describes the files that tasks have written to anonymous volumes, which their successors do not
-// get. It also owns the records of the paths that users have dismissed. Nodes measure the files; its functions are
-// pure.
+// Package anonymous is about the files that tasks write outside the volumes that their users have named. Deployments
+// replace anonymous volumes by implicit ones, which are ordinary named volumes with volumespec.ImplicitLabel. The
+// files in the remaining ones, and in a task's own layer, end with the task. Nodes measure the files. The package owns
+// the records of the paths that users have dismissed; its functions are pure.
 package anonymous
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -15,8 +17,12 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/store"
 )
+
+// Layer is the path that stands for the own layer of a task.
+const Layer = "/"
 
 // Written sums up the volumes that have files by their path, and sorts them by it. The task IDs are not set.
 func Written(volumes []*skepv1.AnonymousVolume) []*skepv1.AnonymousVolume {
@@ -26,6 +32,7 @@ func Written(volumes []*skepv1.AnonymousVolume) []*skepv1.AnonymousVolume {
 			sums[v.GetPath()] = &skepv1.AnonymousVolume{
 				Path: v.GetPath(), Files: sum.GetFiles() + v.GetFiles(), Bytes: sum.GetBytes() + v.GetBytes(),
 				Partial: sum.GetPartial() || v.GetPartial(), EmptyVolumes: v.GetEmptyVolumes(),
+				Kept: v.GetKept() && (sum == nil || sum.GetKept()), Example: cmp.Or(sum.GetExample(), v.GetExample()),
 			}
 		}
 	}
@@ -41,12 +48,18 @@ func Describe(service string, v *skepv1.AnonymousVolume) string {
 	if v.GetPartial() {
 		amount = "at least " + amount
 	}
-	return fmt.Sprintf("service %s has written %s (%s) to the anonymous volume at %s", service, amount,
-		units.HumanSize(float64(v.GetBytes())), v.GetPath())
+	place := "the anonymous volume at " + v.GetPath()
+	if v.GetPath() == Layer {
+		place = "the container's own file system, such as " + printable.Line(v.GetExample())
+	}
+	return fmt.Sprintf("service %s has written %s (%s) to %s", service, amount, units.HumanSize(float64(v.GetBytes())), place)
 }
 
-// Advice says how to keep such files.
-const Advice = "To keep the files, save them with `skep cp` first, and mount a named volume at that path"
+// Advice says what to do about the files of a service that end with its tasks.
+func Advice(service string) string {
+	return "To keep the files, save them with `skep cp` first, and mount a named volume at their path; " +
+		"if they are temporary, run `skep volume dismiss " + service + "`"
+}
 
 // Running returns the tasks of a service that have started, and that have not been told to stop.
 func Running(s *store.Snapshot, serviceID string) []*api.Task {
@@ -62,16 +75,16 @@ func Runs(t *api.Task) bool {
 
 func records() store.Collection[*skepv1.DismissedPaths] {
 	return store.Collection[*skepv1.DismissedPaths]{
-		Kind: model.DismissedPathsKind, Description: "the anonymous volumes of a service that status ignores",
+		Kind: model.DismissedPathsKind, Description: "the paths at which a service writes disposable files",
 	}
 }
 
-// Dismissed returns the paths of a service that status ignores.
+// Dismissed returns the paths at which a user has declared the files of a service disposable.
 func Dismissed(s *store.Snapshot, service string) []string {
 	return records().Get(s.Whole(), service).GetPaths()
 }
 
-// Dismiss makes status ignore paths of a service, and deletes the records of services that no longer exist. The
+// Dismiss adds to those paths, and deletes the records of services that no longer exist. The
 // transaction must not be scoped.
 func Dismiss(tx *store.Tx, random io.Reader, service string, paths []string) error {
 	s := tx.Snapshot()

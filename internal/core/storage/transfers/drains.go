@@ -15,7 +15,16 @@ import (
 // Leaving reports whether a drain moves the data of a slot. The record may be nil.
 func Leaving(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	n := s.Node(record.GetCurrent().GetNodeId())
-	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && volumespec.MovesData(volumes.Service(s, record).GetSpec().GetAnnotations())
+	spec := volumes.Service(s, record).GetSpec()
+	isDrained := n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+	return isDrained && volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) && !IsIdle(s, record)
+}
+
+// IsIdle reports whether a drain leaves the implicit volumes of a slot behind: scaling has removed the slot, or the node is
+// down, so that its task starts elsewhere. A service whose labels guard its data has no such slots.
+func IsIdle(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
+	isDown := s.Node(record.GetCurrent().GetNodeId()).GetStatus().GetState() == api.NodeStatus_DOWN
+	return !volumespec.GuardsData(volumes.Service(s, record).GetSpec().GetAnnotations()) && (isDown || volumes.Surplus(s, record))
 }
 
 // Drain is a slot whose data is to leave a drained node.
@@ -38,8 +47,10 @@ func Drains(s *store.Snapshot) []Drain {
 		return nil
 	}
 	var names []string
-	for _, service := range s.ServicesWithLabel(volumespec.MoveDataLabel) {
-		names = append(names, model.NameOf(service))
+	for service := range s.Services() {
+		if spec := service.GetSpec(); volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) {
+			names = append(names, model.NameOf(service))
+		}
 	}
 	slices.Sort(names)
 	var records []*skepv1.SlotVolumes

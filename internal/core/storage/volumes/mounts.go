@@ -210,7 +210,7 @@ func Protectable(spec *api.ServiceSpec) bool {
 		return false
 	}
 	return writesDirectoryAlone(spec) || slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return volumespec.IsLocalVolume(m) && (!several(spec) || mount{source: m.GetSource()}.perSlot())
+		return volumespec.IsLocalVolume(m) && !volumespec.IsImplicit(m) && (!several(spec) || mount{source: m.GetSource()}.perSlot())
 	})
 }
 

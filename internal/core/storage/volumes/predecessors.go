@@ -1,6 +1,11 @@
 package volumes
 
-import "slices"
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+)
 
 // This file finds the protected services that have started on a new volume in place of the one with their data, as after
 // a rename in a compose file. It has no effect on placement.
@@ -33,7 +38,9 @@ func (c *claim) hadData(r *record) bool {
 // hasUnmountedData reports whether a consumer has left data in a volume that it no longer mounts, and no user has
 // accepted that.
 func (u use) hasUnmountedData() bool {
-	return u.GetUnmounted() && writes(u.consumer) && !u.GetAccepted() && hasData(u.current()) && !isPin(u.record.GetName())
+	isImplicit := strings.HasPrefix(u.GetSource(), volumespec.ImplicitPrefix(u.GetService())) // the plan has asked if it had files
+	isLeft := u.GetUnmounted() && writes(u.consumer) && !u.GetAccepted()
+	return isLeft && hasData(u.current()) && !isPin(u.record.GetName()) && !isImplicit
 }
 
 // startedEmpty returns a finding for each slot that uses a new volume in place of this one.

@@ -82,3 +82,10 @@ func (rs *recordSet) writersOf(volume, service string) (count int) {
 	}
 	return count
 }
+
+// BeginsSharing reports whether a deployment would let replicas share a new volume, although no user has asked for that.
+// old is nil for a new service.
+func BeginsSharing(s *store.Snapshot, old *api.ServiceSpec, m *api.Mount) bool {
+	isByDefault := volumespec.IsSharedVolume(m) && volumespec.WrittenCopies(m) == ""
+	return isByDefault && writerOfSame(m, old.GetTask()) == nil && !MayHaveData(s, m.GetSource())
+}

@@ -62,7 +62,7 @@ func (rs *recordSet) placementWarning(spec *api.ServiceSpec, t *api.Task) string
 			return "which its constraints exclude"
 		case down(n):
 			return "which is down or not in the swarm"
-		case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE && !volumespec.KeepsUntilMoved(n, spec.GetAnnotations()):
+		case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE && !volumespec.KeepsUntilMoved(n, spec.GetAnnotations(), spec.GetTask()):
 			return "which is drained or paused"
 		default:
 			return ""

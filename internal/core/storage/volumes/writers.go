@@ -114,7 +114,7 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 		return ""
 	}
 	for _, m := range a.GetMounts() {
-		if volumespec.PersistsWrites(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
+		if volumespec.PersistsWrites(m) && !volumespec.IsImplicit(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
 			hasOwnSource := !samePath(o.GetSource(), m.GetSource()) || strings.Contains(o.GetSource(), ".Service.")
 			return samePath(o.GetTarget(), m.GetTarget()) && hasOwnSource
 		}) {

@@ -52,6 +52,12 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 	if req.GetNoEntrypoint() {
 		c.Command, c.Args = req.GetCommand(), nil
 	}
+	for _, m := range c.GetMounts() {
+		if volumespec.IsImplicit(m) { // a command gets its own, as under Compose
+			m.Source = ""
+			delete(m.GetVolumeOptions().GetLabels(), volumespec.ImplicitLabel)
+		}
+	}
 	slot, node := dataOf(s, service)
 	for _, m := range c.GetMounts() {
 		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),

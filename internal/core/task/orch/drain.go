@@ -30,7 +30,7 @@ func (w *work) nodeDrained(i *item) bool {
 func (w *work) paced(i *item) bool {
 	n, spec := w.Nodes[i.GetNodeId()], w.service.GetSpec()
 	switch drain := nodespec.DrainOf(n); {
-	case volumespec.KeepsUntilMoved(n, spec.GetAnnotations()):
+	case volumespec.KeepsUntilMoved(n, spec.GetAnnotations(), i.GetSpec()):
 		return true
 	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !workload.Ready(i.Task) || drain == nodespec.DrainForced:
 		return false

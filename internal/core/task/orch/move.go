@@ -31,7 +31,7 @@ type move struct{ from, to *item }
 
 // displaced reports whether a task is to move. One whose data moves with it is left to core/storage/transfers.
 func (w *work) displaced(i *item) bool {
-	return w.nodeDrained(i) && !volumespec.MovesData(w.service.GetSpec().GetAnnotations()) || workload.MoveTo(i.Task) != ""
+	return w.nodeDrained(i) && !volumespec.MovesData(w.service.GetSpec().GetAnnotations(), i.GetSpec()) || workload.MoveTo(i.Task) != ""
 }
 
 // rebalanced reports whether a task is to move only because another node is better. Such a move is abandoned if it

@@ -9,12 +9,17 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/task/constraint"
 )
 
 // OutageLimit is how long a task that is not protected waits for the node that holds its volumes.
 const OutageLimit = time.Minute
+
+// RebootLimit replaces OutageLimit for a task with implicit volumes. No user has said that it can do without its files, so
+// it outlasts a slow reboot.
+const RebootLimit = 10 * time.Minute
 
 // slot identifies one replica of a service.
 type slot struct {
@@ -35,13 +40,17 @@ func (s *State) noteHome(t *api.Task) {
 	if !model.Started(t) || t.GetSlot() == 0 {
 		return
 	}
-	keeps := isGitJob(t) || volumespec.Stays(t.GetServiceAnnotations()) ||
-		slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
-			return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
-		})
+	keeps := mountsData(t) || isGitJob(t) || stackname.FromLabel(t.GetServiceAnnotations()) != "" // its image may have a VOLUME
 	if old := s.homes[slotOf(t)]; keeps && (old == nil || old.GetId() == t.GetId() || before(old, t)) {
 		s.homes[slotOf(t)] = t
 	}
+}
+
+// mountsData reports whether the spec of a task shows that it may have data on its node.
+func mountsData(t *api.Task) bool {
+	return volumespec.Stays(t.GetServiceAnnotations()) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
+	})
 }
 
 func (s *State) forgetHome(t *api.Task) {
@@ -64,6 +73,8 @@ type home struct {
 
 	node *node // nil if there is none, or it is not in the swarm, as after a restore
 	stay bool  // the task has the label skep.stay
+	// patient is set if the task has implicit volumes, and may run on their node.
+	patient bool
 }
 
 // home returns the home of a task, or nil if it has no data.
@@ -82,11 +93,17 @@ func (s *State) home(t *api.Task) *home {
 		return &home{Location: volumes.Location{Held: h.Held}}
 	}
 	hasData := h.stay || volumespec.HasLocalVolume(t.GetSpec()) || h.Required && volumes.MayBePinned(t)
-	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && hasData {
+	last, hasImplicit := s.homes[slotOf(t)], volumespec.HasImplicit(t.GetSpec())
+	followsLast := hasImplicit || hasData && mountsData(last)
+	if n := s.nodes[last.GetNodeId()]; n != nil && !h.Known && followsLast {
 		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay
 	}
 	if h.node = s.nodes[h.NodeID]; h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
 		return nil
+	}
+	if hasImplicit && h.node != nil && !volumespec.OptsOutOfStay(t.GetServiceAnnotations()) {
+		constraints, _ := constraint.ParseConstraints(t.GetSpec().GetPlacement().GetConstraints()) // they are valid
+		h.patient = h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && constraint.MatchAll(constraints, h.node.Node)
 	}
 	return h
 }
@@ -104,7 +121,7 @@ func (h *home) accepts(t *api.Task, pipe pipeline) bool {
 	if h.node == nil || h.blocked() {
 		return false
 	}
-	if volumespec.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations()) && h.node.GetStatus().GetState() == api.NodeStatus_READY {
+	if volumespec.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations(), t.GetSpec()) && model.NodeReady(h.node.Node) {
 		pipe = slices.DeleteFunc(slices.Clone(pipe), func(f filter) bool { return f.name == readyFilter })
 	}
 	return pipe.refusedBy(h.node) < 0
@@ -124,6 +141,8 @@ func (h *home) filter() (filter, []reason.Code) {
 	}
 	why, codes := "its data is on node "+h.Hostname, []reason.Code(nil)
 	switch {
+	case !h.Required && h.away() && h.patient:
+		why, codes = why+", which has ten minutes to return", []reason.Code{reason.VolumeNodeAway}
 	case !h.Required && h.away():
 		why, codes = why+", which has a minute to return", []reason.Code{reason.VolumeNodeAway}
 	case h.node == nil:
@@ -221,15 +240,22 @@ func (s *State) sharing(names []string) (list []string) {
 	return list
 }
 
-// awaited reports whether a task that is not protected should keep waiting for its unreachable home node.
+// awaited reports whether a task that is not protected should keep waiting for its home node.
 func (s *State) awaited(h *home, now time.Time) bool {
 	if h.node != nil && h.node.GetStatus().GetState() != api.NodeStatus_DOWN {
-		return true // it will soon be either ready or down
+		return h.away() || h.patient // one that is away will soon be either ready or down
+	}
+	if !h.away() {
+		return false
 	}
 	if _, ok := s.absent[h.NodeID]; !ok {
 		s.absent[h.NodeID] = now
 	}
-	end := s.absent[h.NodeID].Add(OutageLimit)
+	limit := OutageLimit
+	if h.patient {
+		limit = RebootLimit
+	}
+	end := s.absent[h.NodeID].Add(limit)
 	if !end.After(now) {
 		return false
 	}
@@ -251,7 +277,7 @@ func (s *State) pipeline(t *api.Task) pipeline {
 	p := s.newPipeline(t)
 	switch h := s.home(t); {
 	case h == nil:
-	case h.blocked() || h.Required && h.NodeID != "" || reason.OfTask(t).Has(reason.VolumeNodeAway):
+	case h.blocked() || h.Required && h.NodeID != "" || h.patient && !h.away() || reason.OfTask(t).Has(reason.VolumeNodeAway):
 		only, _ := h.filter()
 		return slices.Insert(p, 0, only)
 	case h.Required:

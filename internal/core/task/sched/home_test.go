@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
@@ -41,6 +42,38 @@ func TestReasonOfHold(t *testing.T) {
 		task, _ = changes[0].Object.(*api.Task)
 		if got := reason.OfTask(task).Has(reason.VolumesHeld); got != c.want {
 			t.Errorf("hold %q: VolumesHeld is %v for the error %q", c.held, got, task.GetStatus().GetErr())
+		}
+	}
+}
+
+// TestImplicitVolumeOutlastsReboot has a slot whose last task, without any mount, has run on a node that is down.
+func TestImplicitVolumeOutlastsReboot(t *testing.T) {
+	nodes := []*api.Node{
+		{Id: "home", Status: &api.NodeStatus{State: api.NodeStatus_DOWN}}, {Id: "other", Status: &api.NodeStatus{State: api.NodeStatus_READY}},
+	}
+	service := &api.Annotations{Name: "shop_db", Labels: map[string]string{stackname.Label: "shop"}}
+	last := &api.Task{
+		Id: "last", ServiceId: "db", Slot: 1, NodeId: "home", ServiceAnnotations: service,
+		DesiredState: api.TaskState_SHUTDOWN, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
+	}
+	implicit := &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.ImplicitLabel: volumespec.ImplicitKeep}}
+	next := &api.Task{
+		Id: "next", ServiceId: "db", Slot: 1, ServiceAnnotations: service,
+		DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_PENDING},
+		Spec: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+			Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_db.data.{{.Task.Slot}}", Target: "/data", VolumeOptions: implicit}},
+		}}},
+	}
+	s := New(slices.Values(nodes), slices.Values([]*api.Task{last, next}))
+	for _, after := range []time.Duration{0, RebootLimit - time.Second, RebootLimit} {
+		s.Expire()
+		var placed string
+		for _, change := range s.Schedule(time.Unix(1e9, 0).Add(after)).Changes {
+			task, _ := change.Object.(*api.Task)
+			placed = task.GetNodeId()
+		}
+		if (placed == "other") != (after == RebootLimit) {
+			t.Errorf("after %v, the task is on %q", after, placed)
 		}
 	}
 }

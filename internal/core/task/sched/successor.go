@@ -80,7 +80,7 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 		n = s.choose(t, pipe, own, now)
 	case h.accepts(t, pipe):
 		n = h.node
-	case h.blocked() || h.NodeID != "" && (h.Required || h.away() && s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
+	case h.blocked() || h.NodeID != "" && (h.Required || s.awaited(h, now) || s.fitsSoon(t, pipe, h.node)):
 		var only filter
 		only, codes = h.filter()
 		pipe = slices.Insert(pipe, 0, only)

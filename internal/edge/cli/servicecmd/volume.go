@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/storage/anonymous"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -150,8 +151,12 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
 on its node, and skep volume ls lists it as unused.
 
-Status also stops reporting that a replica has started on a new volume, that the backups of the service have
-ended, and, for a whole service, the anonymous volumes that its tasks have written to.
+Status also stops reporting that a replica has started on a new volume, and that the backups of the service
+have ended.
+
+For a whole service, it declares the files disposable that its tasks have written outside your named volumes.
+Neither status nor deployments mention those that end with a task. If there is nothing else to dismiss, each
+new image also DELETES the files in the service's anonymous volumes, unless they include a database now.
 
 For a migration whose data a restore has replaced, it dismisses the problem, and the next deployment does
 not run the migration again.`,
@@ -189,7 +194,11 @@ func slotsCommand(a *cmdutil.App, change slotsMethod, c *cobra.Command, report f
 				a.Infof("%s: dismissed the data of %s on other nodes.", selector.GetService(), path)
 			}
 			for _, path := range before.GetDismissedPaths() {
-				a.Infof("%s: dismissed the anonymous volume at %s.", selector.GetService(), path)
+				if path == anonymous.Layer {
+					a.Infof("%s: dismissed the files in the containers' own file systems.", selector.GetService())
+				} else {
+					a.Infof("%s: dismissed the files in the anonymous volume at %s: new images start without them.", selector.GetService(), path)
+				}
 			}
 			return nil
 		})

@@ -42,6 +42,15 @@ type imageRecord struct {
 	tagged  time.Time
 }
 
+// descriptor describes the manifest of an image that has a digest.
+func (r *imageRecord) descriptor(sum string) ocispec.Descriptor {
+	d := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageManifest, Digest: godigest.Digest(sum), Size: 500}
+	if declared := slices.Collect(maps.Keys(r.config.Config.Volumes)); len(declared) > 0 {
+		d.Annotations = map[string]string{runtime.VolumesAnnotation: runtime.VolumesValue(declared)}
+	}
+	return d
+}
+
 func itoa(n int) string { return strconv.Itoa(n) }
 
 // canonical returns "docker.io/library/x:tag" or "docker.io/library/x@digest"; what is
@@ -476,7 +485,7 @@ func (e *Engine) Distribution(_ context.Context, ref string, _ *registry.AuthCon
 	}
 	_, sum, _ := strings.Cut(r.digests[0], "@")
 	return &registry.DistributionInspect{
-		Descriptor: ocispec.Descriptor{MediaType: ocispec.MediaTypeImageManifest, Digest: godigest.Digest(sum), Size: 500},
+		Descriptor: r.descriptor(sum),
 		Platforms:  []ocispec.Platform{{Architecture: "amd64", OS: "linux"}},
 	}, nil
 }

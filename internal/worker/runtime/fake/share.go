@@ -88,7 +88,7 @@ func (e *Engine) LocalImage(_ context.Context, ref string) (*registry.Distributi
 	}
 	_, sum, _ := strings.Cut(img.digests[0], "@")
 	return &registry.DistributionInspect{
-		Descriptor: ocispec.Descriptor{MediaType: ocispec.MediaTypeImageManifest, Digest: godigest.Digest(sum), Size: 500},
+		Descriptor: img.descriptor(sum),
 		Platforms:  []ocispec.Platform{{Architecture: "amd64", OS: "linux"}},
 	}, img.pulled, nil
 }

@@ -105,14 +105,14 @@ func (e *Engine) VolumeEmpty(_ context.Context, name string) (bool, error) {
 }
 
 // WrittenFiles implements runtime.VolumeContents. The data of a volume is one file.
-func (e *Engine) WrittenFiles(_ context.Context, name string) (files, bytes uint64, _ error) {
+func (e *Engine) WrittenFiles(_ context.Context, name string) (runtime.Written, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	v := e.volumes[name]
 	if v == nil {
-		return 0, 0, docker.NoSuchVolume(name)
+		return runtime.Written{}, docker.NoSuchVolume(name)
 	}
-	return uint64(min(1, len(v.data))), uint64(len(v.data)), nil
+	return runtime.Written{Files: uint64(min(1, len(v.data))), Bytes: uint64(len(v.data))}, nil
 }
 
 func (e *Engine) volumeEvent(action events.Action, name string) {

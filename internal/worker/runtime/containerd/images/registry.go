@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -141,19 +143,28 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 			if m.Platform != nil {
 				out.Platforms = append(out.Platforms, *m.Platform)
 			}
+			isRunnable := m.Platform == nil || m.Platform.OS == "linux"
+			if isRunnable && out.Descriptor.Annotations[runtime.ManifestAnnotation] == "" {
+				out.Descriptor.Annotations[runtime.ManifestAnnotation] = m.Digest.String()
+			}
 		}
 		return out, nil
 	}
 	var m ocispec.Manifest
-	var p ocispec.Platform
+	var config struct {
+		ocispec.Platform
+
+		Config struct{ Volumes map[string]struct{} }
+	}
 	if err := fetchJSON(ctx, fetcher, target, &m); err != nil {
 		return nil, RegistryError(named, err)
 	}
-	if err := fetchJSON(ctx, fetcher, m.Config, &p); err != nil {
+	if err := fetchJSON(ctx, fetcher, m.Config, &config); err != nil {
 		return nil, RegistryError(named, err)
 	}
-	if p.OS != "" || p.Architecture != "" { // a plugin has none
-		out.Platforms = []ocispec.Platform{p}
+	out.Descriptor.Annotations[runtime.VolumesAnnotation] = runtime.VolumesValue(slices.Collect(maps.Keys(config.Config.Volumes)))
+	if config.OS != "" || config.Architecture != "" { // a plugin has none
+		out.Platforms = []ocispec.Platform{config.Platform}
 	}
 	return out, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -206,6 +207,7 @@ func (s *Store) LocalImage(ctx context.Context, ref string) (*registry.Distribut
 	}
 	d := ocispec.Descriptor{MediaType: i.target.MediaType, Digest: i.target.Digest, Size: i.target.Size, Annotations: map[string]string{}}
 	d.Annotations[runtime.ContentAnnotation] = contentOf(s.manifestsOf(ctx, i))
+	d.Annotations[runtime.VolumesAnnotation] = runtime.VolumesValue(slices.Collect(maps.Keys(i.Config.Config.Volumes)))
 	if named, err := reference.ParseDockerRef(ref); err == nil {
 		if img, err := s.cfg.Client.ImageService().Get(ctx, named.String()); err == nil {
 			d.Annotations[runtime.NamedAnnotation] = strconv.FormatInt(img.UpdatedAt.UnixNano(), 10)

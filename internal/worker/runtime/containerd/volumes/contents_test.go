@@ -23,8 +23,8 @@ func TestWrittenFiles(t *testing.T) {
 	}))
 	want := func(what string, files, bytes uint64) {
 		t.Helper()
-		if f, b, err := n.WrittenFiles(t.Context(), v.Name); f != files || b != bytes || err != nil {
-			t.Errorf("%s: %d files of %d bytes, %v; want %d of %d", what, f, b, err, files, bytes)
+		if got, err := n.WrittenFiles(t.Context(), v.Name); got.Files != files || got.Bytes != bytes || err != nil {
+			t.Errorf("%s: %d files of %d bytes, %v; want %d of %d", what, got.Files, got.Bytes, err, files, bytes)
 		}
 	}
 	want("filled by the image", 0, 0)

@@ -20,6 +20,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Mount is one mount that a user asked for, resolved. Records of containers hold it as it is.
@@ -404,7 +405,9 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	path := p.s.data(v.Name)
 	point.Type, point.Name, point.Driver, point.Source = mount.TypeVolume, v.Name, v.driver(), path
 	project := ofProject(req.Labels) && !v.external()
-	there := true // its files can be looked at
+	_, ofTask := p.Config.Labels[model.TaskLabel]
+	nocopy = nocopy || ofTask && req.Labels[volumespec.ImplicitLabel] != "" // Renew fills it
+	there := true                                                           // its files can be looked at
 	if v.external() {
 		if there = subpath != "" || !nocopy && inLayers(p.Rootfs, point.Destination); there {
 			if err := p.attach(ctx, v.Name, wait); err != nil {
