@@ -34,7 +34,7 @@ func (e *environments) noteVariables(stack *Stack) {
 	for _, at := range slices.SortedFunc(maps.Keys(all), func(a, b place) int { return cmp.Compare(a.setting, b.setting) }) {
 		for _, key := range e.servicesAt(at) {
 			if service := services[key]; service != nil {
-				service.addVariables(at.setting, all[at])
+				service.addVariables(at.setting, all[at], e.stored.Values)
 			}
 		}
 	}
@@ -59,12 +59,16 @@ func (e *environments) servicesAt(at place) (keys []string) {
 	return keys
 }
 
-func (s *Service) addVariables(setting string, names []string) {
+// addVariables adds the variables of a setting. One that a user has stored without a value is meant to be empty.
+func (s *Service) addVariables(setting string, names []string, stored map[string]string) {
 	for _, marked := range names {
-		if name, isUnset := strings.CutPrefix(marked, unsetMark); isUnset {
-			s.Unset = append(s.Unset, Unset{Variable: name, Setting: setting})
-		} else {
+		name, isUnset := strings.CutPrefix(marked, unsetMark)
+		value, isStored := stored[name]
+		switch {
+		case !isUnset:
 			s.Given = append(s.Given, name)
+		case !isStored || value != "":
+			s.Unset = append(s.Unset, Unset{Variable: name, Setting: setting})
 		}
 	}
 }

@@ -24,6 +24,9 @@ func (p *Deployment) warn(code warning.Code, texts ...string) {
 func (p *Deployment) warnOf(list ...warning.Warning) {
 	for _, w := range list {
 		w.Text = strings.TrimSpace(w.Text)
+		if p.o.Adopt != nil && w.Code == warning.SecondWriter { // its containers write there already
+			w.Protected = false
+		}
 		if !slices.Contains(p.muted, w.Text) {
 			w.Text = p.stack.Mask.Text(w.Text)
 			p.addWarning(w)

@@ -10,24 +10,38 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// newWriters returns the warnings about data that gets another writer, which need consent. old is nil for a new service.
+// newWriters returns the warnings about data that gets another writer. old is nil for a new service.
 func (t *stackTrial) newWriters(old, spec *api.ServiceSpec) []warning.Warning {
 	if t.rollback || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil
 	}
-	list := warning.List(warning.SeveralWriters, volumes.SeveralWriters(t.before, old, spec)...)
+	list := warning.List(warning.SeveralWriters, volumes.SeveralWriters(t.State().Unscoped().View(), old, spec)...)
 	added := volumes.AddedData(old, spec)
 	if len(added) == 0 {
 		return list
 	}
 	for other := range t.before.Whole().Services() {
 		m := volumes.SecondWriter(t.before, other.GetSpec(), spec, added)
+		needsConsent := m != nil
+		if !needsConsent { // another program may be meant to use the data
+			m = mountOf(added, volumes.ProtectedMount(t.before, other.GetSpec(), spec))
+		}
 		if m == nil || t.asks(model.NameOf(other)) || t.isInFiles(other) || t.hasRemoved(other) {
 			continue
 		}
-		list = append(list, warning.Warning{Code: warning.SecondWriter, Text: t.describeWriters(other, spec, m), Protected: true})
+		list = append(list, warning.Warning{Code: warning.SecondWriter, Text: t.describeWriters(other, spec, m), Protected: needsConsent})
 	}
 	return list
+}
+
+// mountOf returns the mount with a source, or nil.
+func mountOf(mounts []*api.Mount, source string) *api.Mount {
+	for _, m := range mounts {
+		if m.GetSource() == source {
+			return m
+		}
+	}
+	return nil
 }
 
 // describeWriters says that a service would write to the data of another, and how to avoid or to declare that.

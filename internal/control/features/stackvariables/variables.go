@@ -52,7 +52,9 @@ func (o *Server) ListVariables(ctx context.Context, req *skepv1.ListVariablesReq
 			return nil, wire.ToStatus(err)
 		}
 		resp.Admin, resp.Level = access.Role == users.Admin, uint32(s.Level())
-		resp.Use = deployments.Histories().Get(s, req.GetStack()).GetVariables()
+		if stack := req.GetStack(); stack != "" {
+			resp.Use = deployments.VariableUseOf(s, stack, gitsource.Records().Get(s, stack).GetStatus().GetDeployed() != nil)
+		}
 		for _, v := range resp.GetStacks() {
 			resp.Services = append(resp.Services, environments(s, v.GetStack())...)
 		}

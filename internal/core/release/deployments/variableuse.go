@@ -45,6 +45,20 @@ func NoteVariables(tx *store.Tx, random io.Reader, run *skepv1.Deployment, given
 	})
 }
 
+// VariableUseOf returns the record of a stack's variables. Services without an entry get an empty one if the stack is
+// deployed from git, where no checkout has variables of its own.
+func VariableUseOf(s *store.Snapshot, stack string, followsGit bool) *skepv1.VariableUse {
+	stored := Histories().Get(s, stack).GetVariables()
+	use := &skepv1.VariableUse{Given: map[string]*skepv1.VariableNames{}, Removed: stored.GetRemoved()}
+	if followsGit {
+		for service := range s.ServicesOfStack(stack) {
+			use.Given[model.NameOf(service)] = new(skepv1.VariableNames)
+		}
+	}
+	maps.Copy(use.GetGiven(), stored.GetGiven())
+	return use
+}
+
 // NoteRemovedVariables records that a user has removed stored variables, so that their services may lose their values.
 func NoteRemovedVariables(tx *store.Tx, random io.Reader, stack string, names []string) error {
 	if len(names) == 0 || Histories().Resource(tx.Snapshot(), stack) == nil {

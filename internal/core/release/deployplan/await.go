@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/verdict"
@@ -39,8 +40,8 @@ func (d *decision) awaitRollouts() {
 	if refusals := d.routeRefusals(); v.IsReached() && len(refusals) > 0 {
 		v, isOwnFailure = missed(deployments.Failed, refusals...), true
 	}
-	if closed, isChanged := d.closedPorts(); v.IsReached() && len(closed) > 0 {
-		v, isOwnFailure = missed(deployments.Failed, closed...), isChanged
+	if closed := d.closedPorts(); v.IsReached() && len(closed) > 0 {
+		v, isOwnFailure = missed(deployments.Failed, closed...), d.hasChanges()
 	}
 	d.conclude(v, isOwnFailure)
 }
@@ -71,15 +72,23 @@ func (d *decision) routeRefusals() (list []*deployments.Failure) {
 }
 
 // closedPorts returns a failure for each service whose running tasks do not listen at the port of a route. No rollout finds
-// that if only the label has changed. isChanged is set if the deployment has changed one of those services.
-func (d *decision) closedPorts() (list []*deployments.Failure, isChanged bool) {
+// that if only the label has changed. The release of other services is not blamed, but a repeated deployment fails again.
+func (d *decision) closedPorts() (list []*deployments.Failure) {
+	hasChanges := d.hasChanges()
 	for _, s := range d.run.GetServices() {
-		if text := health.ClosedPort(health.Input{State: d.Visible, Observed: d.Observed}, s.GetServiceId()); text != "" {
+		switch text := health.ClosedPort(health.Input{State: d.Visible, Observed: d.Observed}, s.GetServiceId()); {
+		case text == "":
+		case s.GetSkipped() && hasChanges:
+			deployments.Warn(d.run, warning.Rollout, "warning: service "+s.GetName()+": "+text)
+		default:
 			list = append(list, deployments.NewFailure(deployments.CodeRoutePortClosed, s.GetName(), text))
-			isChanged = isChanged || !s.GetSkipped()
 		}
 	}
-	return list, isChanged
+	return list
+}
+
+func (d *decision) hasChanges() bool {
+	return slices.ContainsFunc(d.run.GetServices(), func(s *skepv1.DeploymentService) bool { return !s.GetSkipped() })
 }
 
 // conclude acts on the verdict of the rollouts. Unless they have succeeded, it stops the migrations that have failed.

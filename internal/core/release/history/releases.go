@@ -1,10 +1,15 @@
 package history
 
 import (
+	"cmp"
+	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
@@ -77,8 +82,8 @@ func SameButScale(a, b *api.ServiceSpec) bool {
 	return a == b || SameButRestart(WithReplicasOf(b, a), b)
 }
 
-// WithReplicasOf returns a spec with the number of replicas of another, if both are replicated. It copies the spec only
-// if that changes it.
+// WithReplicasOf returns a spec with the number of replicas of another, if both are replicated, and with the volumes that
+// they share for that reason. It copies the spec only if the numbers differ.
 func WithReplicasOf(other, spec *api.ServiceSpec) *api.ServiceSpec {
 	from, to := other.GetReplicated(), spec.GetReplicated()
 	if from == nil || to == nil || from.GetReplicas() == to.GetReplicas() {
@@ -86,5 +91,31 @@ func WithReplicasOf(other, spec *api.ServiceSpec) *api.ServiceSpec {
 	}
 	spec = model.Clone(spec)
 	spec.GetReplicated().Replicas = from.GetReplicas()
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		for _, theirs := range other.GetTask().GetContainer().GetMounts() {
+			if volumespec.IsLocalVolume(m) && volumespec.IsLocalVolume(theirs) && m.GetSource() == theirs.GetSource() {
+				copyAutoLabel(m, theirs)
+			}
+		}
+	}
 	return spec
+}
+
+// copyAutoLabel gives a mount volumespec.CopiesAuto if another has it, and takes it away if not. It leaves a user's label
+// alone.
+func copyAutoLabel(to, from *api.Mount) {
+	if volumespec.WrittenCopies(to)+volumespec.WrittenCopies(from) != "" || volumespec.CopiesOf(to) == volumespec.CopiesOf(from) {
+		return
+	}
+	labels := map[string]string{}
+	maps.Copy(labels, to.GetVolumeOptions().GetLabels())
+	delete(labels, volumespec.CopiesLabel)
+	if volumespec.CopiesOf(from) != "" {
+		labels[volumespec.CopiesLabel] = volumespec.CopiesAuto
+	}
+	to.VolumeOptions = cmp.Or(to.GetVolumeOptions(), new(api.Mount_VolumeOptions))
+	to.VolumeOptions.Labels = labels
+	if proto.Size(to.GetVolumeOptions()) == 0 {
+		to.VolumeOptions = from.GetVolumeOptions() // nil or empty, as the other spec has it
+	}
 }

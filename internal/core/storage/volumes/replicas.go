@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -49,17 +50,17 @@ func isSpread(spec *api.ServiceSpec) bool {
 	return placement.GetMaxReplicas() > 0 || len(placement.GetPreferences()) > 0 || takesHostPort
 }
 
-// SeveralWriters describes each volume to which one replica of a service has written, and to which several would, although
-// no label says how. old is nil for a new service.
+// SeveralWriters describes each volume to which one replica has written, and to which several of a service would, although
+// no label says how. old is nil for a new service, which may take over the volume of a removed one.
 func SeveralWriters(s *store.Snapshot, old, spec *api.ServiceSpec) (texts []string) {
-	if old == nil || spec.GetReplicated() == nil || several(old) || !several(spec) {
+	if spec.GetReplicated() == nil || !several(spec) {
 		return nil
 	}
 	rs, name := open(s), spec.GetAnnotations().GetName()
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		was := writerOfSame(m, old.GetTask())
-		isDecided := volumespec.WrittenCopies(m) != "" || volumespec.CopiesOf(was) == volumespec.CopiesShared
-		if !volumespec.IsLocalVolume(m) || was == nil || isDecided || rs.writersOf(m.GetSource(), name) != 1 {
+		hadSeveral := was != nil && (several(old) || volumespec.CopiesOf(was) == volumespec.CopiesShared)
+		if !volumespec.IsLocalVolume(m) || hadSeveral || volumespec.WrittenCopies(m) != "" || !rs.hasOneWriter(m.GetSource(), name) {
 			continue
 		}
 		effect := "each node would get a separate copy"
@@ -73,14 +74,16 @@ func SeveralWriters(s *store.Snapshot, old, spec *api.ServiceSpec) (texts []stri
 	return texts
 }
 
-// writersOf counts the slots of a service that have written to a volume.
-func (rs *recordSet) writersOf(volume, service string) (count int) {
+// hasOneWriter reports whether a service and the removed ones have written to a volume, each with only one slot.
+func (rs *recordSet) hasOneWriter(volume, service string) bool {
+	slots := map[string]int{}
 	for _, u := range rs.get(volume).GetUsers() {
-		if u.GetService() == service && hasWritten(u) {
-			count++
+		isOwnData := u.GetService() == service || Service(rs.s, u) == nil
+		if isOwnData && hasWritten(u) && u.GetSlot() != 0 {
+			slots[u.GetService()]++
 		}
 	}
-	return count
+	return len(slots) > 0 && slices.Max(slices.Collect(maps.Values(slots))) == 1
 }
 
 // BeginsSharing reports whether a deployment would let replicas share a new volume, although no user has asked for that.

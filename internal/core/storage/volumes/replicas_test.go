@@ -52,6 +52,10 @@ func TestSeveralWriters(t *testing.T) {
 			t.Errorf("%s: got %q", spec, got)
 		}
 	}
+	w.run("remove", []string{"db"})
+	if got := volumes.SeveralWriters(w.s, nil, specOf("pg", []string{"data", "replicas=2"})); len(got) != 1 {
+		t.Errorf("after the removal: %q", got)
+	}
 }
 
 func TestSecondWriter(t *testing.T) {

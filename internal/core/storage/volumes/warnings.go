@@ -70,6 +70,9 @@ func (rs *recordSet) placementWarning(spec *api.ServiceSpec, t *api.Task) string
 	}
 	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
 		step := "`skep volume move` moves it, and the label " + volumespec.StayLabel + "=false starts without it"
+		if at.Volume == "" {
+			step = "copy its directories, and run `skep volume assign " + spec.GetAnnotations().GetName() + " NODE`"
+		}
 		if down(rs.s.Node(at.NodeID)) {
 			step = "bring it back, or see `skep status` for the alternatives"
 		}

@@ -76,8 +76,7 @@ func writerOfSame(m *api.Mount, task *api.TaskSpec) *api.Mount {
 }
 
 // SecondWriter returns the one of some mounts of a spec that has the data of an existing service, if both look like the same
-// program: they have the same image repository or the same name in their stacks, or the data is protected and at the same
-// path. Otherwise it returns nil.
+// program: they have the same image repository, or the same name in their stacks. Otherwise it returns nil.
 func SecondWriter(s *store.Snapshot, existing, spec *api.ServiceSpec, mounts []*api.Mount) *api.Mount {
 	m := first(mounts, func(m *api.Mount) bool { return writerOfSame(m, existing.GetTask()) != nil })
 	if m == nil || isStopped(existing) || workload.OneOffOf(existing.GetAnnotations()) != "" {
@@ -89,8 +88,7 @@ func SecondWriter(s *store.Snapshot, existing, spec *api.ServiceSpec, mounts []*
 	repository := func(spec *api.ServiceSpec) string {
 		return imagecopies.WithoutTag(spec.GetTask().GetContainer().GetImage())
 	}
-	isSameProgram := repository(existing) == repository(spec) || nameInStack(existing) == nameInStack(spec)
-	if isSameProgram || samePath(ProtectedMount(s, existing, spec), m.GetSource()) {
+	if repository(existing) == repository(spec) || nameInStack(existing) == nameInStack(spec) {
 		return m
 	}
 	return nil

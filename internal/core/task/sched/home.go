@@ -92,7 +92,7 @@ func (s *State) home(t *api.Task) *home {
 		}
 		return &home{Location: volumes.Location{Held: h.Held}}
 	}
-	hasData := h.stay || volumespec.HasLocalVolume(t.GetSpec()) || h.Required && volumes.MayBePinned(t)
+	hasData := h.stay || volumespec.HasLocalVolume(t.GetSpec()) || h.Required && slices.ContainsFunc(h.Shared, volumes.IsDirectory)
 	last, hasImplicit := s.homes[slotOf(t)], volumespec.HasImplicit(t.GetSpec())
 	followsLast := hasImplicit || hasData && mountsData(last)
 	if n := s.nodes[last.GetNodeId()]; n != nil && !h.Known && followsLast {

@@ -138,7 +138,7 @@ func (s *Store) GuardVolume(_ context.Context, name, service string, strict bool
 	if strict {
 		file = removeGuardFile
 	}
-	if v := s.get(name); v == nil || v.external() || s.guard(name, file) == service {
+	if v := s.get(name); v == nil || v.external() || s.guard(name, file) != "" { // several services may mount it
 		return nil
 	}
 	return atomicfile.Write(filepath.Join(s.dir(name), file), []byte(service), 0o600)
