@@ -70,7 +70,7 @@ services:
 	p.Must(t, "", harness.DeployAndWait, "unchanged service shop_app")
 	write(4, "stop-first")
 	p.Must(t, "", harness.DeployAndWait, "starts without them")
-	s.Sh(t, "skep exec shop_app test ! -e /notes/a </dev/null; skep status --check")
+	s.Sh(t, "skep exec shop_app sh -c 'test ! -e /notes/a' </dev/null; skep status --check")
 }
 
 // TestDatabaseBesideEmptyVolume has a program that writes to its container, so that its volume stays empty.
@@ -126,7 +126,7 @@ END`, images))
 	}
 	s.Sh(t, "skep drain m1; RELEASE=1 "+deploy+"; docker node update --availability active m1; "+sql+"'CREATE TABLE orders ()'")
 
-	survives("a drain", func() { s.Sh(t, "skep drain w1; skep nodes rm --force w1") })
+	survives("a drain", func() { s.Sh(t, "skep drain w1; skep nodes rm --force --yes w1") })
 	survives("a crash", func() { s.Sh(t, "docker kill $(docker ps -q -f name=shop_db)") })
 	survives("a release", func() { s.Sh(t, "RELEASE=2 "+deploy) })
 	survives("a reboot", func() {
