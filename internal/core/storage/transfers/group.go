@@ -6,8 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -103,7 +103,7 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 	task := &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Slot: r.GetSlot(), ServiceId: r.GetServiceId()}
 	here, there := expand(task, s.Node(t.GetFromNodeId())), expand(task, s.Node(t.GetToNodeId()))
 	// The directories of an imported service are copied by hand, before `skep pin`.
-	keepsDirectories := r.GetProtected() && t.GetKind() == skepv1.VolumeTransfer_MOVE && spec.GetAnnotations().GetLabels()[labels.Adopted] == ""
+	keepsDirectories := r.GetProtected() && t.GetKind() == skepv1.VolumeTransfer_MOVE && spec.GetAnnotations().GetLabels()[adoptedspec.Label] == ""
 	for i, m := range here {
 		switch {
 		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay(), keepsDirectories && hostdirs.IsWritten(m):
