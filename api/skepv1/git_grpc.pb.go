@@ -40,7 +40,8 @@ type GitClient interface {
 	ListGit(ctx context.Context, in *ListGitRequest, opts ...grpc.CallOption) (*ListGitResponse, error)
 	// PutGit connects a stack to a branch, or changes that connection, and creates its job.
 	PutGit(ctx context.Context, in *PutGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
-	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It also requests a plan.
+	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It requests a plan that tests
+	// a token, and the old credential stays in use unless the new one works.
 	RotateGit(ctx context.Context, in *RotateGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(ctx context.Context, in *RemoveGitRequest, opts ...grpc.CallOption) (*RemoveGitResponse, error)
@@ -150,7 +151,8 @@ type GitServer interface {
 	ListGit(context.Context, *ListGitRequest) (*ListGitResponse, error)
 	// PutGit connects a stack to a branch, or changes that connection, and creates its job.
 	PutGit(context.Context, *PutGitRequest) (*GitInfo, error)
-	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It also requests a plan.
+	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It requests a plan that tests
+	// a token, and the old credential stays in use unless the new one works.
 	RotateGit(context.Context, *RotateGitRequest) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(context.Context, *RemoveGitRequest) (*RemoveGitResponse, error)

@@ -470,7 +470,9 @@ type JobTask struct {
 	// True once it has a container, and therefore logs.
 	Started bool `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`
 	// Why it cannot start yet.
-	Waiting       string `protobuf:"bytes,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting string `protobuf:"bytes,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The container at which the client of a command attaches. Empty if the output is only in the task's log.
+	AttachTo      string `protobuf:"bytes,4,opt,name=attach_to,json=attachTo,proto3" json:"attach_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +524,13 @@ func (x *JobTask) GetStarted() bool {
 func (x *JobTask) GetWaiting() string {
 	if x != nil {
 		return x.Waiting
+	}
+	return ""
+}
+
+func (x *JobTask) GetAttachTo() string {
+	if x != nil {
+		return x.AttachTo
 	}
 	return ""
 }
@@ -857,7 +866,11 @@ type RunCommandRequest struct {
 	// Replaces the arguments of the service's containers.
 	Command []string `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
 	// True if the command replaces their entrypoint too.
-	NoEntrypoint  bool `protobuf:"varint,3,opt,name=no_entrypoint,json=noEntrypoint,proto3" json:"no_entrypoint,omitempty"`
+	NoEntrypoint bool `protobuf:"varint,3,opt,name=no_entrypoint,json=noEntrypoint,proto3" json:"no_entrypoint,omitempty"`
+	// Variables that are added to those of the service, or replace them: NAME=VALUE.
+	Env []string `protobuf:"bytes,4,rep,name=env,proto3" json:"env,omitempty"`
+	// If set, the command starts only when a client has attached to its container, and fails if none does.
+	Attach        *CommandAttachment `protobuf:"bytes,5,opt,name=attach,proto3" json:"attach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -913,6 +926,91 @@ func (x *RunCommandRequest) GetNoEntrypoint() bool {
 	return false
 }
 
+func (x *RunCommandRequest) GetEnv() []string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *RunCommandRequest) GetAttach() *CommandAttachment {
+	if x != nil {
+		return x.Attach
+	}
+	return nil
+}
+
+// CommandAttachment describes the streams of a one-off command.
+type CommandAttachment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the client sends input.
+	Input bool `protobuf:"varint,1,opt,name=input,proto3" json:"input,omitempty"`
+	// True for a terminal, and its first size in characters.
+	Terminal      bool   `protobuf:"varint,2,opt,name=terminal,proto3" json:"terminal,omitempty"`
+	Rows          uint32 `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Columns       uint32 `protobuf:"varint,4,opt,name=columns,proto3" json:"columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommandAttachment) Reset() {
+	*x = CommandAttachment{}
+	mi := &file_skep_v1_jobs_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommandAttachment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommandAttachment) ProtoMessage() {}
+
+func (x *CommandAttachment) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_jobs_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommandAttachment.ProtoReflect.Descriptor instead.
+func (*CommandAttachment) Descriptor() ([]byte, []int) {
+	return file_skep_v1_jobs_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *CommandAttachment) GetInput() bool {
+	if x != nil {
+		return x.Input
+	}
+	return false
+}
+
+func (x *CommandAttachment) GetTerminal() bool {
+	if x != nil {
+		return x.Terminal
+	}
+	return false
+}
+
+func (x *CommandAttachment) GetRows() uint32 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *CommandAttachment) GetColumns() uint32 {
+	if x != nil {
+		return x.Columns
+	}
+	return 0
+}
+
 var File_skep_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_skep_v1_jobs_proto_rawDesc = "" +
@@ -953,11 +1051,12 @@ const file_skep_v1_jobs_proto_rawDesc = "" +
 	"\rSTATE_RUNNING\x10\x01\x12\x13\n" +
 	"\x0fSTATE_SUCCEEDED\x10\x02\x12\x10\n" +
 	"\fSTATE_FAILED\x10\x03\x12\x11\n" +
-	"\rSTATE_STOPPED\x10\x04\"M\n" +
+	"\rSTATE_STOPPED\x10\x04\"j\n" +
 	"\aJobTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x18\n" +
-	"\awaiting\x18\x03 \x01(\tR\awaiting\"0\n" +
+	"\awaiting\x18\x03 \x01(\tR\awaiting\x12\x1b\n" +
+	"\tattach_to\x18\x04 \x01(\tR\battachTo\"0\n" +
 	"\x0fListRunsRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\"\x97\x01\n" +
@@ -981,12 +1080,19 @@ const file_skep_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12!\n" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"v\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\xc1\x01\n" +
 	"\x11RunCommandRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x1d\n" +
 	"\acommand\x18\x02 \x03(\tB\x03\x80\x01\x01R\acommand\x12#\n" +
-	"\rno_entrypoint\x18\x03 \x01(\bR\fnoEntrypoint2\xfd\x02\n" +
+	"\rno_entrypoint\x18\x03 \x01(\bR\fnoEntrypoint\x12\x15\n" +
+	"\x03env\x18\x04 \x03(\tB\x03\x80\x01\x01R\x03env\x122\n" +
+	"\x06attach\x18\x05 \x01(\v2\x1a.skep.v1.CommandAttachmentR\x06attach\"s\n" +
+	"\x11CommandAttachment\x12\x14\n" +
+	"\x05input\x18\x01 \x01(\bR\x05input\x12\x1a\n" +
+	"\bterminal\x18\x02 \x01(\bR\bterminal\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\rR\x04rows\x12\x18\n" +
+	"\acolumns\x18\x04 \x01(\rR\acolumns2\xfd\x02\n" +
 	"\x04Jobs\x12Z\n" +
 	"\bListRuns\x12\x18.skep.v1.ListRunsRequest\x1a\x19.skep.v1.ListRunsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
@@ -1014,7 +1120,7 @@ func file_skep_v1_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_skep_v1_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_skep_v1_jobs_proto_goTypes = []any{
 	(JobRun_State)(0),             // 0: skep.v1.JobRun.State
 	(*ReadClockRequest)(nil),      // 1: skep.v1.ReadClockRequest
@@ -1030,37 +1136,39 @@ var file_skep_v1_jobs_proto_goTypes = []any{
 	(*CancelRunRequest)(nil),      // 11: skep.v1.CancelRunRequest
 	(*CancelRunResponse)(nil),     // 12: skep.v1.CancelRunResponse
 	(*RunCommandRequest)(nil),     // 13: skep.v1.RunCommandRequest
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*CommandAttachment)(nil),     // 14: skep.v1.CommandAttachment
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_skep_v1_jobs_proto_depIdxs = []int32{
-	14, // 0: skep.v1.ReadClockResponse.now:type_name -> google.protobuf.Timestamp
-	14, // 1: skep.v1.JobRecord.mark:type_name -> google.protobuf.Timestamp
-	14, // 2: skep.v1.JobRecord.next:type_name -> google.protobuf.Timestamp
+	15, // 0: skep.v1.ReadClockResponse.now:type_name -> google.protobuf.Timestamp
+	15, // 1: skep.v1.JobRecord.mark:type_name -> google.protobuf.Timestamp
+	15, // 2: skep.v1.JobRecord.next:type_name -> google.protobuf.Timestamp
 	5,  // 3: skep.v1.JobRecord.runs:type_name -> skep.v1.JobRun
 	5,  // 4: skep.v1.JobRecord.queued:type_name -> skep.v1.JobRun
 	4,  // 5: skep.v1.JobRecord.notice:type_name -> skep.v1.JobNotice
 	0,  // 6: skep.v1.JobRun.state:type_name -> skep.v1.JobRun.State
-	14, // 7: skep.v1.JobRun.due:type_name -> google.protobuf.Timestamp
-	14, // 8: skep.v1.JobRun.started:type_name -> google.protobuf.Timestamp
-	14, // 9: skep.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
+	15, // 7: skep.v1.JobRun.due:type_name -> google.protobuf.Timestamp
+	15, // 8: skep.v1.JobRun.started:type_name -> google.protobuf.Timestamp
+	15, // 9: skep.v1.JobRun.ended:type_name -> google.protobuf.Timestamp
 	6,  // 10: skep.v1.JobRun.tasks:type_name -> skep.v1.JobTask
 	5,  // 11: skep.v1.ListRunsResponse.runs:type_name -> skep.v1.JobRun
-	14, // 12: skep.v1.ListRunsResponse.next:type_name -> google.protobuf.Timestamp
-	7,  // 13: skep.v1.Jobs.ListRuns:input_type -> skep.v1.ListRunsRequest
-	9,  // 14: skep.v1.Jobs.StartRun:input_type -> skep.v1.StartRunRequest
-	11, // 15: skep.v1.Jobs.CancelRun:input_type -> skep.v1.CancelRunRequest
-	13, // 16: skep.v1.Jobs.RunCommand:input_type -> skep.v1.RunCommandRequest
-	1,  // 17: skep.v1.Clocks.ReadClock:input_type -> skep.v1.ReadClockRequest
-	8,  // 18: skep.v1.Jobs.ListRuns:output_type -> skep.v1.ListRunsResponse
-	10, // 19: skep.v1.Jobs.StartRun:output_type -> skep.v1.StartRunResponse
-	12, // 20: skep.v1.Jobs.CancelRun:output_type -> skep.v1.CancelRunResponse
-	10, // 21: skep.v1.Jobs.RunCommand:output_type -> skep.v1.StartRunResponse
-	2,  // 22: skep.v1.Clocks.ReadClock:output_type -> skep.v1.ReadClockResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	15, // 12: skep.v1.ListRunsResponse.next:type_name -> google.protobuf.Timestamp
+	14, // 13: skep.v1.RunCommandRequest.attach:type_name -> skep.v1.CommandAttachment
+	7,  // 14: skep.v1.Jobs.ListRuns:input_type -> skep.v1.ListRunsRequest
+	9,  // 15: skep.v1.Jobs.StartRun:input_type -> skep.v1.StartRunRequest
+	11, // 16: skep.v1.Jobs.CancelRun:input_type -> skep.v1.CancelRunRequest
+	13, // 17: skep.v1.Jobs.RunCommand:input_type -> skep.v1.RunCommandRequest
+	1,  // 18: skep.v1.Clocks.ReadClock:input_type -> skep.v1.ReadClockRequest
+	8,  // 19: skep.v1.Jobs.ListRuns:output_type -> skep.v1.ListRunsResponse
+	10, // 20: skep.v1.Jobs.StartRun:output_type -> skep.v1.StartRunResponse
+	12, // 21: skep.v1.Jobs.CancelRun:output_type -> skep.v1.CancelRunResponse
+	10, // 22: skep.v1.Jobs.RunCommand:output_type -> skep.v1.StartRunResponse
+	2,  // 23: skep.v1.Clocks.ReadClock:output_type -> skep.v1.ReadClockResponse
+	19, // [19:24] is the sub-list for method output_type
+	14, // [14:19] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_jobs_proto_init() }
@@ -1075,7 +1183,7 @@ func file_skep_v1_jobs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_jobs_proto_rawDesc), len(file_skep_v1_jobs_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

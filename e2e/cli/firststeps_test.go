@@ -53,7 +53,7 @@ func newMachine(t *testing.T) *machine {
 				t.Logf("--- log\n%s", data[max(0, len(data)-6000):])
 			}
 		}
-		if out, err := exec.Command(skep, "down", "--data-root", m.path("data"), "--exec-root", m.path("x"), "--keep-data=false").
+		if out, err := exec.Command(skep, "down", "--data-root", m.path("data"), "--exec-root", m.path("x"), "--keep-data=false", "--yes").
 			CombinedOutput(); err != nil {
 			t.Errorf("skep down: %v\n%s", err, out)
 		}
@@ -202,6 +202,9 @@ func TestCommandLine(t *testing.T) {
 	unanswered := m.onTerminal(t, "down", "--data-root", m.path("data"), "--keep-data=false")
 	if unanswered.code != 1 || !strings.Contains(unanswered.out, "It deletes the volume photos.") {
 		t.Errorf("without an answer: %+v", unanswered)
+	}
+	if script := m.skep(t, "down", "--data-root", m.path("data"), "--keep-data=false"); script.code != 1 {
+		t.Errorf("without a terminal and --yes: %+v", script)
 	}
 	m.onTerminal(t, "down", "--data-root", m.path("data"), "--keep-data=false", "--yes").says(t, "leaving the swarm",
 		"the node is stopped and "+m.path("data")+" is empty")

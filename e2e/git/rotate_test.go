@@ -25,14 +25,14 @@ func TestRotateCredentials(t *testing.T) {
 		f.Want(t, "skep git ls shop; skep exec shop_web env", "production, checked every 24h", "Running:    "+released, "A=first")
 	}
 
-	f.WantFailure(t, "echo expired | skep git rotate shop --token-file -", "has the new token, but",
-		"`skep git rotate shop --token-file FILE`")
-	f.WantFailure(t, "skep git add shop "+url+credentials, "nothing was changed", "skep git rotate shop --token-file FILE")
-	f.WantFailure(t, answering("echo n", "skep git add shop "+url), "--every 24h0m0s", "Reset them", "nothing was changed")
+	f.WantFailure(t, "echo expired | skep git rotate shop --token-file -", "keeps its old token")
+	f.Want(t, "skep git sync --plan shop", "plan for "+released)
 	f.Want(t, "skep git rotate shop --token-file "+f.ServerDir+"/token", "the server accepts it")
 	wantUnchanged()
 
 	f.Sh(t, "skep env rollback shop A")
+	f.WantFailure(t, "echo expired | skep git add shop "+url+" --token-file -", "keeps its old token")
+	f.Want(t, "skep git sync shop", released)
 	add := "skep git add shop " + f.serveSSH(t) + ` --host-key "$(cat ` + f.ServerDir + `/host_key.pub)"`
 	keyIn := regexp.MustCompile(`ssh-ed25519 \S+ skep-git_shop`).FindString
 	old := keyIn(f.Sh(t, add+settings))
@@ -43,11 +43,13 @@ func TestRotateCredentials(t *testing.T) {
 		t.Fatalf("the key %q has become %q, or is not listed", old, key)
 	}
 	f.WantFailure(t, "skep git sync --plan shop", "refuses the deploy key")
+	f.Want(t, "skep env rollback shop A; skep git sync shop; skep env set shop A=second", released) // with the old key
 	f.authorize(t, key)
 	f.Want(t, "skep git sync --plan shop", "plan for "+released)
 	wantUnchanged()
 
-	f.Want(t, answering("echo y", add), "--branch production", "runs "+unreleased)
+	f.Want(t, add, "runs "+released)
+	f.Want(t, add+" --branch=", "runs "+unreleased)
 	logged := f.Sh(t, "skep logs skep-git_shop")
 	advised := regexp.MustCompile("deployed " + unreleased + ": see `(.*)`").FindStringSubmatch(logged)
 	if advised == nil {

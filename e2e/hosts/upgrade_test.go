@@ -44,7 +44,6 @@ func TestUpgrade(t *testing.T) {
 	oldClient := harness.ProgramAt(t, harness.PreviousRelease)
 	s, laptop, servers := newServers(t, 1, installOld, oldClient)
 	laptop.Run(t, oldClient+" lock on --yes; skep lock key >/root/key; echo SWMKEY-1-wrong >/root/wrong")
-	laptop.Run(t, "ln -s "+release+" /tmp/release; busybox httpd -p 81 -h /tmp/release")
 	var nodes []harness.Node
 	for i := range servers {
 		nodes = append(nodes, harness.Node{Addr: fmt.Sprint("203.0.113.", 11+i)})
@@ -75,7 +74,8 @@ func TestUpgrade(t *testing.T) {
 		sleep 1; kill $!; wait $! || [ $? = 130 ]; cat /root/log`,
 		"upgrading server2 from "+harness.PreviousVersion, "repeat the command to upgrade")
 	t.Log(log)
-	out := laptop.Run(t, "no_proxy='*' "+upgrade+" --from http://198.51.100.10:81", "skip: it runs this version", ": server1, server4.")
+	laptop.Run(t, "! "+upgrade+" --from http://198.51.100.10:81", "without TLS")
+	out := laptop.Run(t, upgrade, "skip: it runs this version", ": server1, server4.")
 	if t.Log(out); strings.Contains(out, "upgrading server2") {
 		t.Error("server2 was upgraded twice")
 	}

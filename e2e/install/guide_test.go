@@ -33,14 +33,14 @@ skep git sync notes; skep exec notes_db psql -U postgres notes -c 'TABLE notes'
 
 # The commands can be repeated, and a server without Skep gets it from a directory of the laptop.
 skep nodes init ssh://root@server2; skep nodes add ssh://root@server3 --manager
-ssh server1 'skep down --keep-data=false && dpkg -r skep'
+ssh server1 'skep down --keep-data=false --yes && dpkg -r skep'
 fails skep nodes add ssh://root@server1
 mkdir ~/dist; cd ~/dist; curl -fsSO $RELEASE/SHA256SUMS -O $RELEASE/install.sh; curl -fsSO $RELEASE/$(grep -o 'skep_.*deb' SHA256SUMS)
 skep nodes add ssh://root@server1 --from .
 ssh server1 ip rule add ipproto udp dport 4789 blackhole; fails skep nodes add ssh://root@server1
 ssh server1 ip rule del ipproto udp dport 4789 blackhole; skep nodes add ssh://root@server1 --manager
 skep net check || true; fails skep nodes init ssh://root@server2 -- --internet
-for server in server1 server3 server2; do ssh $server skep down --keep-data=false; done
+for server in server1 server3 server2; do ssh $server skep down --keep-data=false --yes; done
 unset SKEP_HOST; mkdir ~/readme; cd ~/readme
 `
 

@@ -25,7 +25,7 @@ func TestShopTutorial(t *testing.T) {
 	out := shell(t, []string{"DOCKER_HOST=", "DOCKER_CONTEXT=", "SKEP_HOST="}, `packaging/fresh.sh bash -euc '
 		dpkg --install "$1"/*.deb
 		echo "cgroup-parent: /skep-manual" >/etc/skep/skep.yaml # the sandbox shares the cgroups of the host
-		trap "skep down --keep-data=false" EXIT
+		trap "skep down --keep-data=false --yes" EXIT
 		skep up
 		images=$(tools/shop-images.sh)
 		skep load "$images/images.tar"

@@ -41,6 +41,7 @@ func TestSignInWithDex(t *testing.T) {
 	stopDex()
 	s.startDex(dexHost, "second")
 	s.run("! "+login, "invalid_client", "`skep sso rotate dex --client-secret-file FILE`")
+	s.admin("! echo typo | skep sso rotate dex --client-secret-file -")
 	s.admin("echo second | skep sso rotate dex --client-secret-file -")
 	s.run("DOCKER_CONTEXT=devs skep whoami", "devs")
 	s.run(login, alice)

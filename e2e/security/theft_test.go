@@ -232,7 +232,7 @@ func (f *theft) removeMember() {
 		t.Fatalf("want three commands, got %q", commands)
 	}
 	for _, command := range commands {
-		f.Sh(t, "echo y | "+command[1])
+		f.Sh(t, command[1])
 	}
 	f.WantFailure(t, f.asUser("laptop")+" whoami")
 	f.WantFailure(t, "docker service inspect bot_api")

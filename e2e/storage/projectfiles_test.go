@@ -113,7 +113,7 @@ func withoutTheFlag(t *testing.T, admin laptop) {
 	l = admin.checkout(t, smallProject("warned", mounts))
 	l.must(t, "skep deploy -d --resolve-image never --copy-files=false", missing)
 	l.must(t, deployProject+" --copy-files; skep exec warned_app cat /app.conf", "a setting")
-	l.must(t, "chmod 600 app.conf; "+deployProject+"; skep rm warned", "can still read its earlier content")
+	l.must(t, "chmod 600 app.conf; "+deployProject+"; skep rm warned", "created secret")
 
 	l = admin.checkout(t, smallProject("absolute", filepath.Join(t.TempDir(), "new")+":/data"))
 	l.refused(t, deployProject, "`skep deploy --copy-files` creates")

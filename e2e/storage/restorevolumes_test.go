@@ -98,7 +98,8 @@ func TestRefreshStaging(t *testing.T) {
 	}
 	for line := range strings.Lines(new(harness.Example).Commands(t, "docs/use/volume-backups.md", "Refreshing staging from production")) {
 		command := strings.Replace(strings.TrimPrefix(line, "skep "), "deploy", harness.DeployAndWait, 1)
-		if out, err := staging.Skep(t, "y\n", strings.Fields(command)...); err != nil || strings.Contains(out, "new and empty") {
+		command = strings.Replace(command, "volume rm", "volume rm --yes", 1)
+		if out, err := production.Skep(t, "", strings.Fields(command)...); err != nil || strings.Contains(out, "new and empty") {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}

@@ -160,6 +160,7 @@ func TestJobs(t *testing.T) {
 	t.Run("schedule", func(t *testing.T) { jobSchedule(t, p) })
 	t.Run("failed run", func(t *testing.T) { jobFailure(t, p, hook) })
 	t.Run("command", func(t *testing.T) { jobCommand(t, p) })
+	t.Run("streams", func(t *testing.T) { jobStreams(t, p) })
 	t.Run("scoped user", func(t *testing.T) { jobScopedUser(t, s) })
 	t.Run("follow", func(t *testing.T) { followTag(t, s, hook) })
 	t.Run("leader change", func(t *testing.T) {
@@ -175,6 +176,7 @@ func TestJobs(t *testing.T) {
 			t.Errorf("the failed run was announced %d times", n)
 		}
 	})
+	t.Run("leave", func(t *testing.T) { leaveStopsTasks(t, p) })
 }
 
 func jobSchedule(t *testing.T, p *harness.Project) {
@@ -255,6 +257,7 @@ func jobScopedUser(t *testing.T, s *harness.Swarm) {
 	}
 	for _, c := range []struct{ user, command, want string }{
 		{"anna", "run shop_web -- exit 4", "non-zero exit (4)"},
+		{"anna", "run -i -e GREETING=anna --no-entrypoint shop_web -- env", "GREETING=anna"},
 		{"anna", "runs shop_report", "succeeded"},
 		{"anna", "resume shop_report", "schedule resumed"},
 		{"anna", "run --cancel shop_yearly", "has no run in progress"},

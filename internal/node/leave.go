@@ -46,7 +46,8 @@ func (s *membership) leave(ctx context.Context) error {
 		return err
 	}
 	s.backups.ClearError()
-	return errors.Join(stopRouter(ctx, s.cfg), removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
+	ctx = context.WithoutCancel(ctx) // a client that tires of the grace periods must not leave tasks behind
+	return errors.Join(stopRouter(ctx, s.cfg), stopTasks(ctx, s.cfg), removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
 }
 
 // stopRouter ends the HTTPS router of a node that has left its swarm.
@@ -85,6 +86,22 @@ func leaveRefusal(m *member) error {
 	default:
 		return model.Errorf(model.Unavailable, "%s", begin+restore+"Use `--force` to suppress this message.")
 	}
+}
+
+// stopTasks stops the containers of all tasks at the same time, each with its stop signal and grace period.
+func stopTasks(ctx context.Context, cfg *Config) error {
+	all, err := cfg.Engine.List(ctx)
+	var group sync.WaitGroup
+	for _, c := range all {
+		if c.Config == nil || c.State == nil || !c.State.Running {
+			continue
+		}
+		if _, isTask := c.Config.Labels[model.TaskLabel]; isTask {
+			group.Go(func() { _ = cfg.Engine.Stop(ctx, c.ID, "", nil) }) // removeTasks kills one that is left
+		}
+	}
+	group.Wait()
+	return err
 }
 
 // removeTasks removes the containers of all tasks.

@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
-	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
 
 type restoringKey struct{}
@@ -39,8 +38,8 @@ func restores(ctx context.Context) bool {
 	return IsRestoring(ctx) || ctx.Value(rollingBackKey{}) != nil
 }
 
-// checkLabels refuses new and changed bad values of Skep's labels. A stored bad value blocks neither another change nor
-// a rollback. Networks are checked by validateNetwork, since users cannot change their labels.
+// checkLabels refuses new and changed bad values of Skep's labels, and new labels that are unknown or misplaced. Stored
+// ones block neither another change nor a rollback. validateNetwork checks the values of networks.
 func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 	switch now := e.New.(type) {
 	case *api.Service:
@@ -48,8 +47,12 @@ func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 			return nil
 		}
 		old, _ := e.Old.(*api.Service)
-		return cmp.Or(checkServiceLabels(old.GetSpec(), now.GetSpec()), checkAuthSpelling(old.GetSpec(), now.GetSpec()),
+		return cmp.Or(checkIgnored(ctx, old.GetSpec(), now.GetSpec()), checkServiceLabels(old.GetSpec(), now.GetSpec()),
 			checkSecretVariables(old.GetSpec(), now.GetSpec()))
+	case *api.Network:
+		if e.Old == nil { // users cannot change its labels
+			return refuseAll(labels.IgnoredOfNetwork(now.GetSpec().GetAnnotations()))
+		}
 	case *api.Cluster:
 		old, _ := e.Old.(*api.Cluster)
 		if bad := labels.NewBadValues(labels.Swarm, old.GetSpec().GetAnnotations(), now.GetSpec().GetAnnotations()); len(bad) > 0 {
@@ -57,6 +60,22 @@ func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 		}
 	}
 	return nil
+}
+
+// checkIgnored refuses the labels that would have no effect. A one-off command has only those of its service.
+func checkIgnored(ctx context.Context, old, spec *api.ServiceSpec) error {
+	if ctx.Value(oneOffKey{}) != nil {
+		return nil
+	}
+	return refuseAll(labels.NewlyIgnored(old, spec))
+}
+
+// refuseAll returns one error for some mistakes, or nil for none.
+func refuseAll(mistakes []string) error {
+	if len(mistakes) == 0 {
+		return nil
+	}
+	return model.Invalidf("%s", strings.Join(mistakes, "; "))
 }
 
 func checkServiceLabels(old, spec *api.ServiceSpec) error {
@@ -80,17 +99,6 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 		return model.Invalidf("service %s: label %s differs from %s, which takes effect: set only one of them",
 			a.GetName(), netspec.EgressAlias, netspec.EgressLabel)
 	}
-	// A misplaced network restriction or secret variable is refused, where other misplaced labels only draw a warning.
-	for _, key := range []string{
-		netspec.ReachLabel, netspec.EgressLabel, netspec.EgressAlias, netspec.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
-		routes.AuthLabel, routes.AuthHeadersLabel, secretenv.Label,
-	} {
-		_, has := spec.GetTask().GetContainer().GetLabels()[key]
-		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {
-			return model.Invalidf("service %s: label %s is on its containers, where it has no effect: put it on the service (--label, "+
-				"in compose files deploy.labels)", a.GetName(), key)
-		}
-	}
 	// Admission rules cannot judge any option while one is unreadable, so until then options may only be corrected.
 	if _, unreadable := containeropt.ReadOptions(a.GetLabels()); unreadable != nil {
 		for _, key := range containeropt.OptionLabels(a.GetLabels()) {
@@ -99,22 +107,6 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 			if !had || stored != a.GetLabels()[key] && storedErr == nil {
 				return model.Invalidf("service %s: to set label %s, also correct or remove %v", a.GetName(), key, unreadable)
 			}
-		}
-	}
-	return nil
-}
-
-// checkAuthSpelling refuses a new label that would leave a route open by mistake. Other unknown labels only draw a
-// warning.
-func checkAuthSpelling(old, spec *api.ServiceSpec) error {
-	a := spec.GetAnnotations()
-	if a.GetLabels()[routes.Label] == "" || a.GetLabels()[routes.AuthLabel] != "" {
-		return nil
-	}
-	for _, key := range labels.Misspellings(a.GetLabels(), routes.AuthLabel) {
-		if _, had := old.GetAnnotations().GetLabels()[key]; !had {
-			return model.Invalidf("service %s: label %.80s is unknown, so its routes would need no sign-in: write %s, or remove it",
-				a.GetName(), key, routes.AuthLabel)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package admission_test
 
 import (
+	"crypto/rand"
 	"slices"
 	"testing"
 
@@ -8,8 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/releases"
-	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
@@ -72,25 +73,31 @@ func TestReturnToRevisionWithBadLabelValue(t *testing.T) {
 	fixture.WantStatus(t, err, codes.OK, "")
 }
 
-func TestPlanWarnsOfUnknownLabels(t *testing.T) {
-	_, state := fixture.NewOps(t, nil)
+func TestUnknownLabelOfNetworkIsRefused(t *testing.T) {
+	o, _ := fixture.NewOps(t, nil)
 	network := &api.NetworkSpec{Annotations: fixture.OfShop("shop_default")}
 	network.Annotations.Labels["skep.close"] = "true"
-	db := fixture.ShopService("shop_db", "db:1", 1)
-	db.Annotations.Labels["skep.stays"] = "true"
-	plan, err := releases.NewPlans(ops.New(ops.Config{State: state, Membership: fixture.Members{}})).PlanStack(t.Context(),
-		&skepv1.PlanStackRequest{Stack: "shop", Networks: fixture.Encoded(t, network), Services: fixture.Encoded(t, db)})
-	if err != nil {
-		t.Fatal(err)
+	_, err := o.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: network})
+	fixture.WantStatus(t, err, codes.InvalidArgument,
+		"network shop_default: label skep.close is unknown and has no effect: did you mean skep.closed?")
+}
+
+func TestOnlyNewIgnoredLabelsAreRefused(t *testing.T) {
+	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fixture.WithLabel("skep.stays", "true")))
+	update := func(edit func(*api.ServiceSpec)) error {
+		stored := state.View().Service("id")
+		spec := model.Clone(stored.GetSpec())
+		edit(spec)
+		_, err := o.UpdateService(t.Context(),
+			&api.UpdateServiceRequest{ServiceId: "id", ServiceVersion: stored.GetMeta().GetVersion(), Spec: spec})
+		return err
 	}
-	var got []string
-	for _, step := range plan.GetSteps() {
-		got = append(got, step.GetWarnings()...)
-	}
-	if !slices.Equal(got, []string{
-		"network shop_default: label skep.close is unknown and has no effect: did you mean skep.closed?",
-		"service shop_db: label skep.stays is unknown and has no effect: did you mean skep.stay?",
-	}) {
-		t.Errorf("the plan is %v", plan)
-	}
+	fixture.WantStatus(t, update(fixture.WithLabel("other", "1")), codes.OK, "")
+	fixture.WantStatus(t, update(fixture.WithLabel("skep.secrets.env", "A")), codes.InvalidArgument,
+		"service db: label skep.secrets.env is unknown and has no effect: did you mean skep.secret.env?")
+	onContainers := fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{"skep.backup": "@daily"} })
+	fixture.WantStatus(t, update(onContainers), codes.InvalidArgument,
+		"service db: label skep.backup is on its containers, where it has no effect: put it on the service …")
+	_, err := jobs.New(state, rand.Reader).RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "id", Command: []string{"ls"}})
+	fixture.WantStatus(t, err, codes.OK, "")
 }

@@ -22,7 +22,11 @@ func redacted(s *api.Secret) *api.Secret {
 		c.Spec.Data = nil
 	}
 	if a := c.GetSpec().GetAnnotations(); a != nil {
-		a.Indices = nil // digests of its values
+		a.Indices = nil                                // digests of its values
+		delete(a.GetLabels(), secretspec.RotatedLabel) // a client may have sent it back
+		if versions.IsRotated(s) {
+			versions.SetLabel(a, secretspec.RotatedLabel, "true")
+		}
 	}
 	return c
 }

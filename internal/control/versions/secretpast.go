@@ -48,6 +48,20 @@ func HistoryOf(s *store.Snapshot, secret *api.Secret) (p SecretHistory) {
 	return p
 }
 
+// IsRotated reports whether the current value of a stack's secret comes from a rotation, and not from its file.
+func IsRotated(secret *api.Secret) bool {
+	a := secret.GetSpec().GetAnnotations()
+	if stackname.FromLabel(a) == "" || isFormer(secret) || secret.GetSpec().GetDriver() != nil {
+		return false
+	}
+	for _, entry := range a.GetIndices() {
+		if entry.GetKey() == history.DeployedIndex && entry.GetVal() != "" {
+			return entry.GetVal() != history.ValueDigest(secret)
+		}
+	}
+	return Secrets().Labelled(secret) > 1 // Skep before 0.7.0 recorded no digests
+}
+
 // Replace adds a value that a rotation replaces.
 func (p SecretHistory) Replace(secret *api.Secret) SecretHistory {
 	digest := history.ValueDigest(secret)

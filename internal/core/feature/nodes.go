@@ -12,6 +12,10 @@ import (
 // Docker Engines and outdated nodes cannot, and one that has not described itself is not known to.
 func Supported(d *api.NodeDescription) bool { return LevelOf(d) >= LevelPrevious }
 
+// HoldsCommands reports whether a node holds a one-off command until its client has attached. Docker Engines and nodes of
+// 1.2.0 start it at once.
+func HoldsCommands(d *api.NodeDescription) bool { return LevelOf(d) >= LevelNewest }
+
 // Outdated reports whether a node runs a release of Skep before the previous one.
 func Outdated(d *api.NodeDescription) bool { return model.IsSkep(d) && !Supported(d) }
 

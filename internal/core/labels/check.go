@@ -67,16 +67,28 @@ func NewBadValues(on Object, old, updated *api.Annotations) []BadValue {
 // ServiceWarnings describes the labels of a service, its containers and its volumes that do not do what they appear to.
 func ServiceWarnings(spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
-	found := slices.Concat(ignored(Service, a.GetLabels()), ignored(Container, spec.GetTask().GetContainer().GetLabels()),
-		volumeWarnings(spec), secretenv.Problems(spec))
+	found := slices.Concat(ignoredOfService(spec), secretenv.Problems(spec))
 	for _, b := range BadValues(Service, a) {
 		found = append(found, b.Text)
 	}
 	return about(Service, a, found)
 }
 
-// NetworkWarnings describes the labels of a network that have no effect.
-func NetworkWarnings(a *api.Annotations) []string {
+// NewlyIgnored describes the unknown and misplaced labels that a change adds to a service, its containers and its
+// volumes. old is nil for a new service.
+func NewlyIgnored(old, spec *api.ServiceSpec) []string {
+	stored := ignoredOfService(old)
+	added := slices.DeleteFunc(ignoredOfService(spec), func(text string) bool { return slices.Contains(stored, text) })
+	return about(Service, spec.GetAnnotations(), added)
+}
+
+func ignoredOfService(spec *api.ServiceSpec) []string {
+	return slices.Concat(ignored(Service, spec.GetAnnotations().GetLabels()), ignored(Container, spec.GetTask().GetContainer().GetLabels()),
+		volumeWarnings(spec))
+}
+
+// IgnoredOfNetwork describes the labels of a network that have no effect.
+func IgnoredOfNetwork(a *api.Annotations) []string {
 	return about(Network, a, ignored(Network, a.GetLabels()))
 }
 
@@ -155,12 +167,4 @@ func nearest(key string) string {
 		return prefix + name
 	}
 	return ""
-}
-
-// Misspellings returns the unknown keys among some labels that are closest to a known one.
-func Misspellings(labels map[string]string, of string) []string {
-	return slices.DeleteFunc(ownKeys(labels), func(key string) bool {
-		_, known := find(key)
-		return known || nearest(key) != of
-	})
 }

@@ -222,11 +222,11 @@ func internal() []Label {
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, workload.ReplacesLabel, workload.StartsBesideLabel,
 		volumespec.FormerMountsLabel, workload.EvictedLabel, volumespec.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
-	add([]Object{Secret}, secretspec.FormerSecretLabel, secretspec.SecretVersionLabel, secretspec.VariableLabel)
+	add([]Object{Secret}, secretspec.FormerSecretLabel, secretspec.SecretVersionLabel, secretspec.VariableLabel, secretspec.RotatedLabel)
 	add([]Object{Config}, secretspec.FormerConfigLabel, secretspec.ConfigVersionLabel)
 	add([]Object{Secret, Config}, volumespec.FilesSourceLabel, secretspec.RemovedLabel)
 	add([]Object{Task}, secretspec.SkippedLabel, routespec.ExposedPortLabel)
-	add([]Object{Service}, workload.RunLabel, workload.DefaultsLabel)
+	add([]Object{Service}, workload.RunLabel, workload.AttachLabel, workload.DefaultsLabel)
 	add([]Object{Task}, workload.MoveToLabel, workload.MovesLabel, workload.MoveFailedLabel, workload.CanaryTaskLabel)
 	add([]Object{Task}, workload.OptionalOverlapLabel, workload.ProtectedLabel)
 	add([]Object{Task}, workload.FailedLabel, workload.StopReasonLabel, workload.FailedNodesLabel, workload.FailuresLabel)

@@ -21,15 +21,25 @@ const Hidden = "(hidden)"
 // Copy returns m without environment values, commands, hooks, the options of drivers, the errors of containers, bytes,
 // and the fields that have the option debug_redact. The names of variables and options remain.
 func Copy[M proto.Message](m M) M {
+	return copyWith(m, func(m proto.Message) {
+		hideSettings(m)
+		hideOutput(m)
+	})
+}
+
+// Settings is Copy for those who may read logs: it keeps the errors of containers.
+func Settings[M proto.Message](m M) M { return copyWith(m, hideSettings) }
+
+func copyWith[M proto.Message](m M, hide func(proto.Message)) M {
 	if !m.ProtoReflect().IsValid() {
 		return m
 	}
 	m = proto.CloneOf(m)
-	walk(m.ProtoReflect())
+	walk(m.ProtoReflect(), hide)
 	return m
 }
 
-func walk(m protoreflect.Message) {
+func walk(m protoreflect.Message, hide func(proto.Message)) {
 	hide(m.Interface())
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		options, _ := f.Options().(*descriptorpb.FieldOptions)
@@ -39,22 +49,22 @@ func walk(m protoreflect.Message) {
 		case f.Message() == nil || f.IsMap() && f.MapValue().Message() == nil:
 		case f.IsMap():
 			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool {
-				walk(v.Message())
+				walk(v.Message(), hide)
 				return true
 			})
 		case f.IsList():
 			for i := range v.List().Len() {
-				walk(v.List().Get(i).Message())
+				walk(v.List().Get(i).Message(), hide)
 			}
 		default:
-			walk(v.Message())
+			walk(v.Message(), hide)
 		}
 		return true
 	})
 }
 
-// hide redacts the fields of one message. TestContainerFields lists the strings of a container that remain.
-func hide(m proto.Message) {
+// hideSettings redacts the fields of one message. TestContainerFields lists the strings of a container that remain.
+func hideSettings(m proto.Message) {
 	switch m := m.(type) {
 	case *api.ContainerSpec:
 		for i, variable := range m.GetEnv() {
@@ -77,6 +87,12 @@ func hide(m proto.Message) {
 		hideValues(m.GetOptions())
 	case *api.JoinTokens:
 		m.Reset()
+	}
+}
+
+// hideOutput redacts what one message quotes of the output of containers.
+func hideOutput(m proto.Message) {
+	switch m := m.(type) {
 	case *api.TaskStatus: // a node's error quotes the output of the container, its health check and its hooks
 		if m.GetErr() != "" && m.GetState() > api.TaskState_PENDING {
 			m.Err = Hidden

@@ -32,7 +32,6 @@ const (
 	MountReplaced   Code = "mount-replaced"
 	FilesSkipped    Code = "files-skipped"
 	FilesMissing    Code = "files-missing"
-	FileExposed     Code = "file-exposed"
 	SecondWriter    Code = "second-writer"
 	DockerWriter    Code = "docker-writer"
 	AnonymousVolume Code = "anonymous-volume"

@@ -70,8 +70,19 @@ func TestQuestionsGoToStandardError(t *testing.T) {
 	for input, isConfirmed := range map[string]bool{"y\n": true, "YES": true, "n\n": false, "": false} {
 		var out, errOut strings.Builder
 		a := &cmdutil.App{Env: cmdutil.Env{In: strings.NewReader(input), Out: &out, Err: &errOut}}
-		if err := a.Confirm(false); (err == nil) != isConfirmed || out.Len() > 0 || !strings.Contains(errOut.String(), "[y/N]") {
+		if yes, err := a.Ask("Continue?"); yes != isConfirmed || err != nil || out.Len() > 0 || !strings.Contains(errOut.String(), "[y/N]") {
 			t.Errorf("%q: %v, with the output %q and %q", input, err, &out, &errOut)
 		}
+	}
+}
+
+func TestScriptsConfirmOnlyWithYes(t *testing.T) {
+	in := strings.NewReader("y\n")
+	a := &cmdutil.App{Env: cmdutil.Env{In: in}}
+	if err := a.Confirm(false); err == nil || !strings.Contains(err.Error(), "--yes") || in.Len() != 2 {
+		t.Errorf("got %v, and %d bytes of the input are left", err, in.Len())
+	}
+	if err := a.Confirm(true); err != nil {
+		t.Error(err)
 	}
 }

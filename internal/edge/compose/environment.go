@@ -28,6 +28,8 @@ type environments struct {
 	taggedEnv types.Mapping
 	// services has the state of each service, by key.
 	services map[string]*serviceEnvironment
+	// unused are the stored variables that no file uses.
+	unused []string
 }
 
 // serviceEnvironment is the environment of one service.
@@ -55,6 +57,7 @@ func (s *source) resolveEnvironments(o Options, p *types.Project) (*environments
 			return nil, err
 		}
 	}
+	e.unused = e.unusedVariables()
 	e.withholdSecrets()
 	maps.DeleteFunc(e.trace.uses, func(at place, _ []string) bool { return at.section == "services" && e.services[at.key] == nil })
 	for key, c := range p.Services {
@@ -62,6 +65,18 @@ func (s *source) resolveEnvironments(o Options, p *types.Project) (*environments
 		p.Services[key] = c
 	}
 	return e, nil
+}
+
+// unusedVariables returns the stored variables that reach nothing, whichever profiles are active.
+func (e *environments) unusedVariables() []string {
+	for _, c := range e.project.DisabledServices {
+		if slices.ContainsFunc(c.EnvFiles, e.isDotEnv) {
+			return nil
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(e.stored.Values)), func(name string) bool {
+		return e.trace.looked[name] || e.trace.uses.has(name)
+	})
 }
 
 func (e *environments) resolve(c types.ServiceConfig) error {

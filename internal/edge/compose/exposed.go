@@ -9,56 +9,55 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// This file finds the values of secret variables in the settings that viewers can read. Plain variables
-// are the subject of withhold.go.
+// This file finds the values of secret variables in the settings that are not redacted for viewers, and in images.
 
-// exposure is one setting of a stack that viewers can read.
+// exposure is one setting of a stack that does not stay confidential.
 type exposure struct {
-	// where names it, and safeWay says how to do without the value of a variable, whose name replaces NAME.
+	// where names it, and safeWay says how to do without the value of a variable.
 	where, safeWay string
 	value          any
 }
 
 const (
-	expandInContainer = "give the service NAME as a secret variable, and let a shell expand it, as in [sh, -c, 'exec PROGRAM \"$$NAME\"']"
-	expandInCheck     = "give the service NAME as a secret variable, and let a shell expand it, as in [CMD-SHELL, 'PROGRAM \"$$NAME\"']"
-	useSecretFile     = "put the file below the key secrets"
-	useBuildSecret    = "pass it with build.secrets"
-	useOtherValue     = "remove it there, or choose a value that need not be secret"
+	useBuildSecret = "pass it with build.secrets"
+	useOtherValue  = "remove it there, or choose a value that need not be secret"
 )
 
-// exposuresOf returns the settings of a service apart from its environment, each once.
+// exposuresOf returns the settings of a service that package redact keeps, and its build arguments, each once.
 func exposuresOf(s *Service) []exposure {
 	rest, container := s.Spec, *s.Spec.TaskTemplate.ContainerSpec
-	of := " of service " + s.Spec.Name
-	list := []exposure{
-		{"the command" + of, expandInContainer, container.Args},
-		{"the entrypoint" + of, expandInContainer, container.Command},
-		{"the health check" + of, expandInCheck, container.Healthcheck},
-		{"a label or a hook" + of, useOtherValue, []any{rest.Labels, container.Labels}},
-		{"a volume" + of, useOtherValue, container.Mounts},
+	labels, mounts := maps.Clone(rest.Labels), slices.Clone(container.Mounts)
+	maps.DeleteFunc(labels, func(key, _ string) bool { return containeropt.HoldsHooks(key) })
+	for i, m := range mounts {
+		if m.VolumeOptions != nil {
+			mounts[i].VolumeOptions = new(*m.VolumeOptions)
+			mounts[i].VolumeOptions.DriverConfig = nil
+		}
 	}
+	of := " of service " + s.Spec.Name
+	list := []exposure{{"a label" + of, useOtherValue, []any{labels, container.Labels}}, {"a volume" + of, useOtherValue, mounts}}
 	if s.Build != nil {
 		list = append(list, exposure{"a build argument" + of, useBuildSecret, s.Build.Args})
 	}
 	container.Args, container.Command, container.Healthcheck, container.Labels, container.Mounts, container.Env = nil, nil, nil, nil, nil, nil
-	rest.Labels, rest.TaskTemplate.ContainerSpec = nil, &container
+	rest.Labels, rest.TaskTemplate.LogDriver, rest.TaskTemplate.ContainerSpec = nil, nil, &container
 	return append(list, exposure{"a setting" + of, useOtherValue, rest})
 }
 
 // sharedExposures returns the settings of the objects that a stack creates beside its services.
 func (s *Stack) sharedExposures() (list []exposure) {
 	for _, c := range s.Configs {
-		list = append(list, exposure{"config " + c.Spec.Name, useSecretFile, []any{string(c.Spec.Data), c.Spec.Labels}})
+		list = append(list, exposure{"a label of config " + c.Spec.Name, useOtherValue, c.Spec.Labels})
 	}
 	for _, n := range s.Networks {
 		list = append(list, exposure{"network " + n.Spec.Name, useOtherValue, n.Spec})
 	}
 	for _, v := range s.Volumes {
-		list = append(list, exposure{"volume " + v.Name, useOtherValue, v})
+		list = append(list, exposure{"volume " + v.Name, useOtherValue, []any{v.Name, v.Labels}})
 	}
 	return list
 }
@@ -129,8 +128,7 @@ func (e *environments) warnOfExposedSecrets(stack *Stack) {
 					continue
 				}
 				w := warning.Warning{Code: warning.VariableExposed, Text: fmt.Sprintf("%s has the value of the secret variable %s, "+
-					"which viewers can read there: %s. If it has been deployed, also choose a new value", x.where, names[value],
-					strings.ReplaceAll(x.safeWay, "NAME", names[value]))}
+					"which is not confidential there: %s. If it has been deployed, also choose a new value", x.where, names[value], x.safeWay)}
 				service.Warnings = append(service.Warnings, warning.Warning{Code: w.Code, Text: w.String()})
 			}
 		}

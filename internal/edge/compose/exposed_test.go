@@ -10,17 +10,17 @@ import (
 func TestExposedSecretVariable(t *testing.T) {
 	const stored = "PW=pa<ss>\"word1 PIN=4711 ROLE=postgres INURL=in-url-1 LICENSE=license-1"
 	for setting, want := range map[string]string{
-		"command: [--requirepass, '${PW}']":             "the command of service shop_db has the value of the secret variable PASSWORD",
-		"healthcheck: {test: [CMD, ping, '-p${PW}']}":   `[CMD-SHELL, 'PROGRAM "$$PASSWORD"']`,
-		"entrypoint: [login, '${PIN}']":                 "the entrypoint of service shop_db has the value of the secret variable PIN",
-		"labels: {note: '${PW}'}":                       "a label or a hook of service shop_db",
-		"command: ['${INURL}']":                         "the secret variable INURL",
-		"command: ['${LICENSE}']":                       "the secret variable LICENSE",
-		"working_dir: '/${PW}'":                         "a setting of service shop_db",
-		"build: {context: ., args: {A: '${PW}'}}":       "pass it with build.secrets",
-		"configs: [settings]":                           "config shop_settings has the value of the secret variable PASSWORD",
-		"healthcheck: {test: 'ping -p\"$$PASSWORD\"'}":  "",
-		"healthcheck: {test: 'pg_isready -U postgres'}": "",
+		"command: [--requirepass, '${PW}']":           "",
+		"healthcheck: {test: [CMD, ping, '-p${PW}']}": "",
+		"pre_stop: [{command: 'flush ${INURL}'}]":     "",
+		"labels: {note: '${PW}'}":                     "a label of service shop_db has the value of the secret variable PASSWORD",
+		"labels: {note: '${PIN}'}":                    "the secret variable PIN",
+		"labels: {note: '${INURL}'}":                  "the secret variable INURL",
+		"labels: {note: '${LICENSE}'}":                "the secret variable LICENSE",
+		"working_dir: '/${PW}'":                       "a setting of service shop_db",
+		"build: {context: ., args: {A: '${PW}'}}":     "pass it with build.secrets",
+		"configs: [settings]":                         "",
+		"labels: {user: postgres}":                    "",
 	} {
 		text := "name: shop\nservices:\n  db:\n    image: postgres\n    " + setting + `
     environment: {PASSWORD: '${PW}', PIN: '${PIN}', WEAK: '${ROLE}', URL: 'db://:${INURL}@db'}

@@ -97,7 +97,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 	stack.Mask, stack.LogMask = s.mask(stack.Name), s.logMask(stack)
 	stack.Inputs = s.inputs(o, project)
 	stack.VariableUses = stack.variableUses(project, o, s.stored, env.trace.uses)
-	stack.Notes = slices.Concat(s.gaps.notes(s.heard, project), s.storedNotes(env.trace), notes(found), stack.Notes)
+	stack.Notes = slices.Concat(s.gaps.notes(s.heard, project), s.storedNotes(env.trace, env.unused), notes(found), stack.Notes)
 	for i, note := range stack.Notes {
 		stack.Notes[i] = stack.Mask.Text(note)
 	}

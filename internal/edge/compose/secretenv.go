@@ -40,11 +40,6 @@ func secretEntries(c types.ServiceConfig) ([]secretenv.Entry, error) {
 	return entries, nil
 }
 
-// labelAdvice says how a service gets variables as secrets.
-func labelAdvice(names []string) string {
-	return fmt.Sprintf("list %s in the label %s below its deploy.labels", strings.Join(names, ","), secretenv.Label)
-}
-
 // moveSecretVariables adds a secret to the stack for each bare name in the label of a service. It changes the service's
 // environment and label, and returns the references to add.
 func (s *Stack) moveSecretVariables(c *types.ServiceConfig) (refs []*swarm.SecretReference, err error) {

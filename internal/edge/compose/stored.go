@@ -53,8 +53,9 @@ func (l *location) readStored(o Options, dir string, files []types.ConfigFile) (
 	return o.Stored(cmp.Or(name, derivedName(dir, files, l.Environment)))
 }
 
-// storedNotes says where the value of a variable comes from if the swarm and the client have different ones.
-func (s *source) storedNotes(t *trace) (notes []string) {
+// storedNotes says where the value of a variable comes from if the swarm and the client have different ones, and
+// names the unused ones.
+func (s *source) storedNotes(t *trace, unused []string) (notes []string) {
 	var replacing, replaced []string
 	for _, name := range slices.Sorted(maps.Keys(s.stored.Values)) {
 		value := s.stored.Values[name]
@@ -72,6 +73,10 @@ func (s *source) storedNotes(t *trace) (notes []string) {
 	if len(replaced) > 0 {
 		notes = append(notes, "where the files refer to "+phrase.First(maxListed, replaced)+
 			", your environment or --env-file overrides the stored value")
+	}
+	if len(unused) > 0 {
+		notes = append(notes, "no file uses "+strings.Join(unused, ", ")+", so no service gets the stored value: "+
+			"write ${NAME} in the compose file, or remove it with `skep env rm`")
 	}
 	return notes
 }

@@ -62,10 +62,11 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 		"raw":      {files: []string{"services: {web: {image: a, env_file: [{path: .env, format: raw}]}}", ".env", "B='2'"}, stored: Stored{Values: values("A=1")}, want: "A=1 B='2'"},
 		"later files and the key environment win": {
 			files:  []string{"services: {web: {image: a, env_file: [a.env, .env, b.env], environment: {C: own}}}", "a.env", "A=a", "b.env", "B=b"},
-			stored: Stored{Values: values("A=1 B=2 C=3")}, want: "A=1 B=b C=own",
+			stored: Stored{Values: values("A=1 B=2 C=3")}, want: "A=1 B=b C=own", said: "no file uses B, C,",
 		},
 		"another file gets none": {
 			files: []string{"services: {web: {image: a, env_file: a.env}}", "a.env", "A=a", ".env", "A=local"}, stored: Stored{Values: values("A=1")}, want: "A=a",
+			said: "no file uses A,",
 		},
 		"a file refers to an earlier one": {
 			files: []string{"services: {web: {image: a, env_file: [{path: a.env, format: raw}, b.env]}}", "a.env", "A=a", "b.env", "B=$A"},
@@ -111,21 +112,21 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			files: []string{`services: {web: {image: a, env_file: .env, environment: {URL: "$USER:$KEY", USER: },
   deploy: {labels: {skep.secret.env: URL}}}}`}, stored: Stored{Values: values("USER=u KEY=k")}, want: "USER=u variable-withheld",
 		},
-		"also by name": {
+		"a secret arrives by name": {
 			files:  []string{"services: {web: {image: a, environment: {P: $KEY, HAS: '${KEY:+1}'}}}\n" + secret},
-			stored: Stored{Values: values("KEY=k")}, want: "HAS=1 variable-withheld",
+			stored: Stored{Values: values("KEY=k")}, want: "HAS=1 P=k",
 		},
-		"unless the service has it": {
-			files:  []string{"services: {web: {image: a, environment: {P: $KEY}}}\n" + secret},
-			stored: Stored{Values: values("KEY=k"), Services: deployed(false, "P=k")}, want: "P=k variable-exposed",
+		"a variable that no file uses is named": {
+			files:  []string{"services: {web: {image: a, environment: {KEY: leaked, A: $A, B: }}}\nsecrets: {c: {environment: C}}"},
+			stored: Stored{Values: values("A=1 B=2 C=3 KEY=fresh DSN=x")}, want: "A=1 B=2 KEY=leaked", said: "no file uses DSN, KEY,",
 		},
-		"a stored URL has the password": {
-			files:  []string{"services: {web: {image: a, env_file: .env, deploy: {labels: {skep.secret.env: KEY}}}}"},
-			stored: Stored{Values: values("KEY=s3cret URL=a:s3cret@b")}, want: "URL=a:s3cret@b variable-exposed",
+		"also if the file overrides its env file": {
+			files:  []string{"services: {web: {image: a, env_file: .env, environment: {KEY: leaked}}}"},
+			stored: Stored{Values: values("A=1 KEY=fresh")}, want: "A=1 KEY=leaked", said: "no file uses KEY,",
 		},
-		"nothing is stored": {
-			files: []string{"services: {web: {image: a, env_file: .env}, x: {image: a, env_file: .env, deploy: {labels: {skep.secret.env: KEY}}}}", ".env", "KEY=s3cret"},
-			want:  "KEY=s3cret variable-exposed",
+		"but not if another profile uses it": {
+			files:  []string{"services: {web: {image: a, environment: {A: a}}, x: {image: a, env_file: .env, profiles: [off]}}"},
+			stored: Stored{Values: values("B=2")}, want: "A=a",
 		},
 		"the label overrides the file": {
 			files:  []string{"services: {web: {image: a, env_file: .env, secrets: [key], deploy: {labels: {skep.secret.env: KEY=key}}}}\n" + secret},

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// This file keeps the stored values of secrets out of plain variables.
+// This file keeps the stored values of secrets from the services that do not ask for them by name.
 
 // secrecy says how much of a secret a stored variable is. It is zero for most.
 type secrecy int
@@ -75,9 +75,8 @@ func hasAny(value string, secrets []string) bool {
 	return slices.ContainsFunc(secrets, func(secret string) bool { return strings.Contains(value, secret) })
 }
 
-// withholdSecrets removes the plain variables that contain the stored value of a secret, and those of env files that
-// contain a part of one. A service that has such a variable keeps it, if the files name it.
-// Any other variable with the value of a secret gets a warning. It also finds the stored variables that are plain.
+// withholdSecrets removes the variables of env files that contain the stored value of a secret, or a part of one. It also
+// finds the stored variables that are plain.
 func (e *environments) withholdSecrets() {
 	secrecies, secrets := e.secrecies(), e.secretValues()
 	e.plain = map[string]bool{}
@@ -89,27 +88,14 @@ func (e *environments) withholdSecrets() {
 		e.plain[name] = isPublic && !isURLPassword && !hasAny(value, secrets)
 	}
 	for key, one := range e.services {
-		var withheld, exposed []string
+		var withheld []string
 		for _, name := range slices.Sorted(maps.Keys(one.values)) {
 			value, at := one.values[name], variablePlace(key, name)
 			_, isDeclared := one.declared[name]
 			isRevealed := func(stored string) bool {
-				isSecret := secrecies[stored] == wholeSecret || secrecies[stored] == partOfSecret && !isDeclared
-				return isSecret && e.stored.Values[stored] != "" && strings.Contains(*value, e.stored.Values[stored])
+				return secrecies[stored] != 0 && e.stored.Values[stored] != "" && strings.Contains(*value, e.stored.Values[stored])
 			}
-			if value == nil || slices.Contains(one.secret, name) {
-				continue
-			}
-			if !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
-				// An equal text may be a coincidence, as with a password that is also the user's name, so it stays.
-				if hasAny(*value, secrets) {
-					exposed = append(exposed, name)
-				}
-				continue
-			}
-			_, isDeployed := e.stored.Services[one.name].Env[name]
-			if isDeployed && isDeclared {
-				exposed = append(exposed, name)
+			if value == nil || isDeclared || slices.Contains(one.secret, name) || !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
 				continue
 			}
 			withheld = append(withheld, name)
@@ -117,12 +103,8 @@ func (e *environments) withholdSecrets() {
 			delete(e.trace.uses, at)
 		}
 		if len(withheld) > 0 {
-			one.warn(warning.VariableWithheld, "service %s does not get %s, which would show the stored value of a secret: "+
-				"if the service needs it, %s", one.name, phrase.First(maxListed, withheld), labelAdvice(withheld))
-		}
-		if len(exposed) > 0 {
-			one.warn(warning.VariableExposed, "service %s has the value of a secret in the plain variable %s, which viewers can read: "+
-				"%s", one.name, phrase.First(maxListed, exposed), labelAdvice(exposed))
+			one.warn(warning.VariableWithheld, "service %s does not get %s from its env file, because a secret has that value: "+
+				"if the service needs it, name it below environment", one.name, phrase.First(maxListed, withheld))
 		}
 	}
 }

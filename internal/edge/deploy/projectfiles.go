@@ -128,7 +128,6 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 		}
 	}
 	p.warnOf(plan.Warnings()...)
-	p.warn(warning.FileExposed, p.exposedFiles()...)
 	return p.reportAbsent(state, found, created)
 }
 
@@ -145,17 +144,6 @@ func (p *Deployment) dropJudgedWarnings(step *skepv1.PlannedStep) {
 		step.Warnings, step.WarningDetails = nil, nil
 		warning.AddToStep(step, slices.DeleteFunc(all, isJudged))
 	}
-}
-
-// exposedFiles warns of the files that are secrets now, and that the swarm still has as configs.
-func (p *Deployment) exposedFiles() (warnings []string) {
-	for _, s := range p.stack.Secrets {
-		if source := s.Spec.Labels[volumespec.FilesSourceLabel]; source != "" && p.unchangedFiles[objectKey{"config", s.Spec.Name}] != "" {
-			warnings = append(warnings, fmt.Sprintf("warning: %s is a secret now, but viewers can still read its earlier content in the "+
-				"config %s, which stays for rollbacks: change any password that it had", projectfiles.Shown(source), s.Spec.Name))
-		}
-	}
-	return warnings
 }
 
 // aligned returns conversions as two columns.

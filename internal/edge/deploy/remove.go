@@ -1,20 +1,27 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 )
 
 // Object is a service, secret, config or network of a stack.
-type Object struct{ Kind, Name, ID string }
+type Object struct {
+	Kind, Name, ID string
+	// IsRotated marks a rotated secret and its former values. They outlive the stack, whose data may need them.
+	IsRotated bool
+}
 
 // ObjectsOf returns the objects of a stack, in the order in which they can be removed.
 func ObjectsOf(ctx context.Context, d *client.Client, stack string) (objects []Object, err error) {
@@ -35,25 +42,35 @@ func ObjectsOf(ctx context.Context, d *client.Client, stack string) (objects []O
 		return nil, fmt.Errorf("list networks: %w", err)
 	}
 	for _, s := range services.Items {
-		objects = append(objects, Object{"service", s.Spec.Name, s.ID})
+		objects = append(objects, Object{Kind: "service", Name: s.Spec.Name, ID: s.ID})
+	}
+	rotated := map[string]bool{}
+	for _, s := range secrets.Items {
+		rotated[s.Spec.Name] = s.Spec.Labels[secretspec.RotatedLabel] != ""
 	}
 	for _, s := range secrets.Items {
-		objects = append(objects, Object{"secret", s.Spec.Name, s.ID})
+		current := cmp.Or(s.Spec.Labels[secretspec.FormerSecretLabel], s.Spec.Name)
+		objects = append(objects, Object{Kind: "secret", Name: s.Spec.Name, ID: s.ID, IsRotated: rotated[current]})
 	}
 	for _, c := range configs.Items {
-		objects = append(objects, Object{"config", c.Spec.Name, c.ID})
+		objects = append(objects, Object{Kind: "config", Name: c.Spec.Name, ID: c.ID})
 	}
 	for _, n := range networks.Items { // tasks that are still stopping do not block the removal
-		objects = append(objects, Object{"network", n.Name, n.ID})
+		objects = append(objects, Object{Kind: "network", Name: n.Name, ID: n.ID})
 	}
 	return objects, nil
 }
 
 // Remove removes the objects that ObjectsOf returned for a stack, and reports each. It stops at a service that it cannot
-// remove. Objects that other services use stay, and the rest is still removed.
+// remove. Rotated secrets and the objects that other services use stay, and the rest is still removed.
 func Remove(ctx context.Context, d *client.Client, stack string, objects []Object, report func(format string, values ...any)) error {
 	var errs []error
+	var kept []string
 	for _, o := range objects {
+		if o.IsRotated {
+			kept = append(kept, o.Name)
+			continue
+		}
 		switch err := o.remove(ctx, d); {
 		case err == nil || errdefs.IsNotFound(err):
 			report("removed %s %s", o.Kind, o.Name)
@@ -66,6 +83,10 @@ func Remove(ctx context.Context, d *client.Client, stack string, objects []Objec
 		default:
 			errs = append(errs, fmt.Errorf("remove %s %s: %w", o.Kind, o.Name, err))
 		}
+	}
+	if len(kept) > 0 {
+		slices.Sort(kept)
+		report("kept the values of rotated secrets for the next deployment: `skep secret rm %s` deletes them", strings.Join(kept, " "))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w\nthe rest of the stack is removed: run `skep rm %s` again when nothing else uses these", err, stack)

@@ -63,7 +63,7 @@ func (a *API) Routes() []httpapi.Route {
 	}
 	for i, route := range ofNode {
 		route.Handler = a.withClusterVolumes(route)
-		ofNode[i].Handler, ofNode[i].Annotate = a.elsewhere(route), a.annotateElsewhere(route)
+		ofNode[i].Handler, ofNode[i].Annotate = redactResponse(route.Pattern, a.elsewhere(route)), a.annotateElsewhere(route)
 	}
 	a.guardExecs(ofNode)
 	a.guardBuilds(ofNode)

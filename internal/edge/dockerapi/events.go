@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -87,13 +88,13 @@ func eventWindow(r *http.Request) (since, until time.Time, err error) {
 
 // eventStream writes one client's events. It belongs to the request's goroutine.
 type eventStream struct {
-	out      func([]byte) error
-	filters  httpapi.Filters
-	facts    Facts
-	version  httpapi.Version
-	sees     *authz.View
-	redacted bool
-	record   bool // each line begins with an ASCII record separator
+	out     func([]byte) error
+	filters httpapi.Filters
+	facts   Facts
+	version httpapi.Version
+	sees    *authz.View
+	role    users.Role
+	record  bool // each line begins with an ASCII record separator
 }
 
 func (a *API) newEventStream(w http.ResponseWriter, r *http.Request, f httpapi.Filters) *eventStream {
@@ -102,7 +103,7 @@ func (a *API) newEventStream(w http.ResponseWriter, r *http.Request, f httpapi.F
 	return &eventStream{
 		out:     func(b []byte) error { _, err := out.Write(b); return err },
 		filters: f, facts: a.daemon.Facts(), version: httpapi.RequestVersion(r), sees: authz.ViewOf(r.Context()),
-		redacted: redacts(r.Context()), record: kind == types.MediaTypeJSONSequence,
+		role: authz.CallerOf(r.Context()).Role, record: kind == types.MediaTypeJSONSequence,
 	}
 }
 
@@ -176,7 +177,8 @@ type legacyEvent struct {
 }
 
 func (s *eventStream) send(m events.Message) error {
-	if s.sees != nil && !s.sees.Event(m) || s.redacted && !survivesRedaction(m) || !eventMatches(s.filters, m, s.facts) {
+	m, isVisible := eventFor(s.role, m)
+	if !isVisible || s.sees != nil && !s.sees.Event(m) || !eventMatches(s.filters, m, s.facts) {
 		return nil
 	}
 	if m.Type == events.ImageEventType && m.Action == events.ActionCreate && s.version.Before(46) {

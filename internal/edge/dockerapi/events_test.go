@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -184,13 +185,13 @@ func TestLegacyEvents(t *testing.T) {
 		"1.52": `{"Type":"container","Action":"start","Actor":{"ID":"c","Attributes":{"image":"i"}},"scope":"local"}` + "\n",
 	} {
 		var got string
-		s := &eventStream{out: func(b []byte) error { got += string(b); return nil }, version: httpapi.ParseVersion(version)}
+		s := &eventStream{out: func(b []byte) error { got += string(b); return nil }, role: users.Admin, version: httpapi.ParseVersion(version)}
 		if err := s.send(m); err != nil || got != want {
 			t.Errorf("%s: %s %v", version, got, err)
 		}
 	}
 	var got string
-	s := &eventStream{out: func(b []byte) error { got += string(b); return nil }, version: httpapi.ParseVersion("1.45"), record: true}
+	s := &eventStream{out: func(b []byte) error { got += string(b); return nil }, role: users.Admin, version: httpapi.ParseVersion("1.45"), record: true}
 	if err := s.send(events.Message{Type: "image", Action: "create"}); err != nil || got != "" {
 		t.Errorf("image create before 1.46: %q", got)
 	}

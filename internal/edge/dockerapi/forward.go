@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,9 @@ import (
 func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at place) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	takesOver := pattern == "/exec/{id}/start" || pattern == "/containers/{name...}/attach" || pattern == "/containers/{name...}/forward"
+	takesOver := slices.Contains([]string{
+		"/exec/{id}/start", "/containers/{name...}/attach", "/containers/{name...}/command", "/containers/{name...}/forward",
+	}, pattern)
 	if takesOver { // a client that closes its input is still connected
 		ctx, cancel = context.WithCancel(context.WithoutCancel(r.Context()))
 		defer cancel()

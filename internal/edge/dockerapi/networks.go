@@ -18,7 +18,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/access/users"
-	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/network/alloc"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
@@ -378,12 +377,11 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 
 // networkWarning describes the settings of a new network of the swarm that are probably mistakes, one on each line.
 func networkWarning(ctx context.Context, c api.ControlClient, spec *api.NetworkSpec) string {
-	found := labels.NetworkWarnings(spec.GetAnnotations())
-	if len(spec.GetIpam().GetConfigs()) > 0 {
-		list, _ := c.ListNodes(ctx, new(api.ListNodesRequest)) // a user who may not list nodes learns nothing about them
-		found = append(found, alloc.HostWarnings(spec, slices.Values(list.GetNodes()))...)
+	if len(spec.GetIpam().GetConfigs()) == 0 {
+		return ""
 	}
-	return strings.Join(found, "\n")
+	list, _ := c.ListNodes(ctx, new(api.ListNodesRequest)) // a user who may not list nodes learns nothing about them
+	return strings.Join(alloc.HostWarnings(spec, slices.Values(list.GetNodes())), "\n")
 }
 
 // createLocalNetwork makes a network of this node.

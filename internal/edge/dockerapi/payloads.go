@@ -59,7 +59,7 @@ func listSecrets(ctx context.Context, c api.ControlClient, w http.ResponseWriter
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, all(resp.GetSecrets(), convert.DockerSecret))
+	return httpapi.WriteJSON(w, http.StatusOK, all(shownTo(ctx, resp).GetSecrets(), convert.DockerSecret))
 }
 
 func getSecret(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
@@ -67,7 +67,7 @@ func getSecret(ctx context.Context, c api.ControlClient, w http.ResponseWriter, 
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerSecret(s))
+	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerSecret(shownTo(ctx, s)))
 }
 
 // checkTemplating rejects templating for API versions before 1.37.
@@ -138,7 +138,7 @@ func listConfigs(ctx context.Context, c api.ControlClient, w http.ResponseWriter
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, all(resp.GetConfigs(), convert.DockerConfig))
+	return httpapi.WriteJSON(w, http.StatusOK, all(shownTo(ctx, resp).GetConfigs(), convert.DockerConfig))
 }
 
 func getConfig(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
@@ -146,7 +146,7 @@ func getConfig(ctx context.Context, c api.ControlClient, w http.ResponseWriter, 
 	if err != nil {
 		return err
 	}
-	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerConfig(config))
+	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerConfig(shownTo(ctx, config)))
 }
 
 func createConfig(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {

@@ -89,18 +89,19 @@ func (a *API) killExec(started *http.Request, left users.Access, inspect, kill h
 	}
 }
 
-// bufferedResponse keeps the body of a response.
+// bufferedResponse keeps a response.
 type bufferedResponse struct {
 	bytes.Buffer
 
 	header http.Header
+	status int
 }
 
 // Header implements [http.ResponseWriter].
 func (b *bufferedResponse) Header() http.Header { return b.header }
 
 // WriteHeader implements [http.ResponseWriter].
-func (*bufferedResponse) WriteHeader(int) {}
+func (b *bufferedResponse) WriteHeader(status int) { b.status = status }
 
 // Flush implements [http.Flusher].
 func (*bufferedResponse) Flush() {}

@@ -48,8 +48,13 @@ func newRemote(r *skepv1.GitRecord) *remote {
 	}
 	switch {
 	case gitsource.UsesSSH(r.GetSource()):
-		signer, _ := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(r.GetKeySeed())) // the type is supported
-		server.auth = &gitssh.PublicKeys{User: user, Signer: signer, HostKeyCallbackHelper: gitssh.HostKeyCallbackHelper{
+		var signers []ssh.Signer
+		for _, seed := range gitsource.KeySeeds(r) {
+			signer, _ := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(seed)) // the type is supported
+			signers = append(signers, signer)
+		}
+		offer := func() ([]ssh.Signer, error) { return signers, nil }
+		server.auth = &gitssh.PublicKeysCallback{User: user, Callback: offer, HostKeyCallbackHelper: gitssh.HostKeyCallbackHelper{
 			HostKeyCallback: server.checkHostKey, HostKeyAlgorithms: hostKeyAlgorithms(r.GetSource().GetHostKeys()),
 		}}
 	case r.GetToken() != "" || user != "": // a user name alone may be a token

@@ -39,7 +39,7 @@ var (
 	secretName = regexp.MustCompile(`\.(key|p8|p12|pfx|jks|keystore|keytab|der|env|pgpass|netrc)$|(^|/)(\.env\.[^/]*$|secrets?[/.])|passwd$`)
 )
 
-// confidential reports whether a file must be a secret, because every viewer can read a config.
+// confidential reports whether a file must be a secret, because the API returns the content of a config.
 func (e entry) confidential() bool {
 	withoutUTF16 := bytes.ReplaceAll(e.data, []byte{0}, nil)
 	return e.private || e.enclosed || secretName.MatchString(strings.ToLower(e.path)) || privateKey.Match(withoutUTF16)

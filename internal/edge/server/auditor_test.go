@@ -75,7 +75,7 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 			t.Fatal(err)
 		}
 	}
-	const spec = `{"Name":"thing","Labels":{"skep.pre-stop":"echo MARK"},"TaskTemplate":{
+	const spec = `{"Name":"thing","Labels":{"skep.pre-stop":"echo MARK","traefik.enable":"true"},"TaskTemplate":{
 		"LogDriver":{"Name":"splunk","Options":{"splunk-token":"MARK"}},
 		"ContainerSpec":{"Image":"busybox","Env":["PASSWORD=MARK"],"Command":["MARK"],"Args":["MARK"],"Healthcheck":{"Test":["CMD","MARK"]},
 			"Mounts":[{"Type":"volume","Source":"v","Target":"/v","VolumeOptions":{"DriverConfig":{"Options":{"o":"password=MARK"}}}}]}}}`
@@ -85,6 +85,7 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 	post("/configs/create", `{"Name":"thing","Data":"DATA"}`, http.StatusCreated)
 	post("/networks/create", `{"Name":"thing","Driver":"overlay"}`, http.StatusCreated)
 	post("/containers/create?name=thing", `{"Image":"busybox","Env":["PASSWORD=MARK"],"Cmd":["MARK"]}`, http.StatusCreated)
+	post("/volumes/create", `{"Name":"thing","DriverOpts":{"type":"cifs","device":"//nas/x","o":"password=MARK"}}`, http.StatusCreated)
 	post("/containers/thing/exec", `{"Cmd":["env"],"Env":["PASSWORD=MARK"]}`, http.StatusConflict)
 	post("/skep/v1/registries?unchecked=true", `{"registry":"r.example","username":"ci","password":"MARK"}`, http.StatusOK)
 	post("/services/create", spec, http.StatusCreated)
@@ -103,15 +104,16 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 	return a, task
 }
 
+func reveals(text string) bool {
+	return strings.Contains(text, marker) || strings.Contains(text, base64.StdEncoding.EncodeToString([]byte(marker)))
+}
+
 // TestAuditorSeesNoValues calls every route as an auditor.
 func TestAuditorSeesNoValues(t *testing.T) {
 	a, task := withMarkers(t)
-	reveals := func(text string) bool {
-		return strings.Contains(text, marker) || strings.Contains(text, base64.StdEncoding.EncodeToString([]byte(marker)))
-	}
 	for _, path := range []string{"/services/thing", "/tasks/" + task, "/configs/thing", "/containers/thing/json"} {
-		if _, text := callAs(t, a, "viewer", http.MethodGet, path, ""); !reveals(text) {
-			t.Errorf("%s has no marker for a viewer: %s", path, text)
+		if _, text := callAs(t, a, "operator", http.MethodGet, path, ""); !reveals(text) {
+			t.Errorf("%s has no marker for an operator: %s", path, text)
 		}
 	}
 	var open []string

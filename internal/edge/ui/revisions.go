@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
@@ -79,11 +79,8 @@ func revisionLine(prefix string, c *skepv1.SettingChange, message string) span {
 
 // diff shows the changes between two specs. message is that of revisionLine.
 func (v *view) diff(from, to *api.ServiceSpec, message string) (lines cell) {
-	for _, d := range history.ChangesWithoutSecrets(v.s, from, to) {
-		lines = append(lines, revisionLine("", &skepv1.SettingChange{What: d.What, From: d.From, To: d.To}, message))
-	}
-	for _, d := range versions.Changes(v.s, from, to) {
-		lines = append(lines, diffLine(d.GetWhat(), d.GetFrom(), d.GetTo()))
+	for _, c := range releases.DifferFor(v.readsValues())(v.s, from, to) {
+		lines = append(lines, revisionLine("", c, message))
 	}
 	return lines
 }

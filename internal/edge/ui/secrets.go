@@ -70,7 +70,7 @@ func secretsPage(v *view) []section {
 	}
 }
 
-// configPage shows the content of a config, which every viewer in its scope may read through the API too.
+// configPage shows the content of a config to those who may read it through the API too.
 func configPage(v *view) []section {
 	c := v.s.Config(v.s.IDByName(model.Configs, v.name()))
 	if c == nil {
@@ -82,6 +82,10 @@ func configPage(v *view) []section {
 	head.Facts.add("Created", whenStamp(c.GetMeta().GetCreatedAt()))
 	head.Facts.add("Size", sizeSpan(int64(len(data))))
 	head.Facts.add("Template driver", text(c.GetSpec().GetTemplating().GetName()))
+	if !v.readsValues() {
+		hidden := nothing("The content is hidden", "It needs the role operator.")
+		return []section{head.section(), card("content-card", "Content", hidden.block("hidden"))}
+	}
 	inspect := "`docker config inspect --pretty " + printable.Command(model.NameOf(c)) + "` prints all of it."
 	if !utf8.Valid(data) || bytes.IndexByte(data, 0) >= 0 {
 		return []section{head.section(), card("content-card", "Content", nothing("The content is not UTF-8 text", inspect).block("binary"))}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/printable"
+	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/status/timeline"
 	"github.com/skep-dev/skep/internal/core/task/autoscale"
@@ -86,6 +87,9 @@ func (v *view) notesCard(s *api.Service, explained *skepv1.ExplainResponse) sect
 
 // settings returns the most commonly needed settings. Values of environment variables are not shown.
 func (v *view) settings(s *api.Service) facts {
+	if !v.readsValues() {
+		s = redact.Settings(s)
+	}
 	task := s.GetSpec().GetTask()
 	c := task.GetContainer()
 	var f facts
@@ -99,8 +103,10 @@ func (v *view) settings(s *api.Service) facts {
 		f.add("Digest", imageSpan(digest))
 	}
 	var command, networks, secrets, configs, mounts, variables, constraints, labels []span
-	if words := slices.Concat(c.GetCommand(), c.GetArgs()); len(words) > 0 {
+	if words := slices.Concat(c.GetCommand(), c.GetArgs()); len(words) > 0 && v.readsValues() {
 		command = []span{output(printable.Command(words...))}
+	} else if len(words) > 0 {
+		command = []span{dim(redact.Hidden)}
 	}
 	for _, n := range task.GetNetworks() {
 		networks = append(networks, link(cmp.Or(v.s.Network(n.GetTarget()).GetSpec().GetAnnotations().GetName(), n.GetTarget()), "networks"))

@@ -117,12 +117,16 @@ func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, er
 	}
 	var ids []string
 	for _, o := range objects {
-		p.Lines, ids = append(p.Lines, planfmt.Line{Text: "remove " + o.Kind + " " + o.Name}), append(ids, o.ID)
+		action := "remove "
+		if o.IsRotated {
+			action = "keep rotated "
+		}
+		p.Lines, ids = append(p.Lines, planfmt.Line{Text: action + o.Kind + " " + o.Name}), append(ids, o.ID)
 	}
 	slices.Sort(ids)
 	p.Lines, p.Seen = append(p.Lines, planfmt.Line{Text: "volumes are kept, with their data"}), fmt.Sprint(ids)
 	p.Warning = "All tasks of " + name + " stop. Their logs are no longer available under that name, " +
-		"and the stack's secrets cannot be recovered."
+		"and the removed secrets cannot be recovered."
 	if confirmation == name {
 		p.Apply = func(ctx context.Context) (string, error) {
 			// Closing the page must not leave half a stack.

@@ -176,7 +176,7 @@ func ofStack(name string, s stack) func(*skepv1.Problem) bool {
 }
 
 func (v *view) stackRevisions(name string) section {
-	revisions, _ := releases.StackRevisions(v.s, name) // it has none before its first service
+	revisions, _ := releases.StackRevisions(v.s, name, releases.DifferFor(v.readsValues())) // it has none before its first service
 	t := table{Columns: revisionColumns(), Empty: nothing("No revisions", "The history starts with the next change.")}
 	authors := map[uint64]string{}
 	for _, r := range history.OfStack(v.s, name) {

@@ -119,8 +119,7 @@ func fillVariables(form url.Values, values map[string]string) {
 }
 
 func variablesNotes(stored *skepv1.StackVariables) []cell {
-	notes := []cell{prose("Every deployment uses these variables for `${NAME}` and `env_file: .env`. Viewers can read a value once " +
-		"it is in a service's environment, unless the service lists it in the label `skep.secret.env`.")}
+	notes := []cell{prose("Every deployment uses these variables for `${NAME}` and `env_file: .env`. Viewers cannot read them.")}
 	var byOperators []string
 	for _, name := range slices.Sorted(maps.Keys(stored.GetAuthors())) {
 		if author := stored.GetAuthors()[name]; variables.IsOperator(author) {

@@ -112,3 +112,6 @@ func (v *view) notFound(kind string) []section {
 	}
 	return []section{{ID: "missing", Blocks: []block{e.block("not-found")}}}
 }
+
+// readsValues reports whether the user may read commands and the contents of configs, as those who change services do.
+func (v *view) readsValues() bool { return v.needs("POST /services/{id}/update") == "" }

@@ -8,6 +8,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/access/signin"
 )
@@ -37,10 +40,28 @@ func Check(ctx context.Context, p *skepv1.IdentityProvider) (warnings []string, 
 	for _, scope := range p.GetScopes() {
 		if len(listed) > 0 && !slices.Contains(listed, any(scope)) { // a provider need not list all
 			warnings = append(warnings, fmt.Sprintf("it does not list the scope %s, and may refuse every sign-in: "+
-				"if it does, repeat its `skep sso add` command with --replace and without that scope", scope))
+				"if it does, repeat its `skep sso add` command with --replace and --scope= or other scopes", scope))
 		}
 	}
 	return warnings, nil
+}
+
+// CheckSecret returns an error if a provider refuses a secret for its client. It redeems a code that does not exist, which
+// some providers reject before they look at the secret.
+func CheckSecret(ctx context.Context, p *skepv1.IdentityProvider, secret string) error {
+	client := NewClient(p)
+	provider, err := Discover(ctx, client, p.GetIssuer())
+	if err != nil {
+		return err
+	}
+	config := oauth2.Config{ClientID: p.GetClientId(), ClientSecret: secret, Endpoint: provider.Endpoint(), RedirectURL: signin.LoopbackURI(p)}
+	config.Endpoint.AuthStyle = authStyle(provider, secret)
+	_, err = config.Exchange(oidc.ClientContext(ctx, client), "skep-checks-the-secret", oauth2.VerifierOption(oauth2.GenerateVerifier()))
+	refusal, isRefused := errors.AsType[*oauth2.RetrieveError](err)
+	if isRefused && (refusal.ErrorCode == "invalid_client" || refusal.Response.StatusCode == http.StatusUnauthorized) {
+		return errors.New("it refuses the new one")
+	}
+	return nil
 }
 
 func checkKeys(ctx context.Context, client *http.Client, url string) error {

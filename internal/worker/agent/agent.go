@@ -57,6 +57,7 @@ type Execs interface {
 	ExecCreate(ctx context.Context, id string, config *container.ExecCreateRequest) (execID string, err error)
 	ExecStart(ctx context.Context, execID string, io runtime.Stdio) error
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
+	runtime.AttachWaiter
 }
 
 // Images is the part of an engine that manages images.

@@ -109,6 +109,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		return nil, err
 	}
 	w.addSocket(host, task)
+	addClient(config, host, task)
 	if err := w.addGitPrograms(host, spec); err != nil {
 		return nil, err
 	}

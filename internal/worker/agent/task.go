@@ -442,6 +442,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 		if err := m.holdUnsafeOverlap(ctx, task, c); err != nil {
 			return nil, err
 		}
+		if err := m.awaitClient(ctx, task, c.ID); err != nil {
+			return nil, err
+		}
 		m.w.anonymous.add(m.id, c)
 		err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) })
 		if errors.Is(err, runtime.ErrRecreate) && !m.discarded {

@@ -13,6 +13,7 @@ type Engine interface { //nolint:interfacebloat // the union of the interfaces b
 	Connector
 	Inspector
 	Streams
+	AttachWaiter
 	ExecController
 	PortDialer
 	Pauser

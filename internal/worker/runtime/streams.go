@@ -27,6 +27,12 @@ type Streams interface {
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
 }
 
+// AttachWaiter holds back the start of a container for a client.
+type AttachWaiter interface {
+	// AwaitAttach returns once a call of Attach waits for the start of a container, or when ctx ends.
+	AwaitAttach(ctx context.Context, id string) error
+}
+
 // PortDialer connects to the ports of containers.
 type PortDialer interface {
 	// DialPort connects to a TCP port from inside a running container: on loopback, or else on one of its addresses.

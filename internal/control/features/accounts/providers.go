@@ -44,13 +44,23 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 		req.Provider.HasSecret = true
 	}
 	p := req.GetProvider()
-	if err := o.change(ctx, func(tx *store.Tx) error { return checkAddition(tx.Snapshot(), req) }); err != nil {
+	var hadSecret bool
+	if err := o.change(ctx, func(tx *store.Tx) error {
+		hadSecret = signin.Providers().Get(tx.Snapshot(), p.GetName()).GetHasSecret()
+		return checkAddition(tx.Snapshot(), req)
+	}); err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	warnings, err := idp.Check(ctx, p)
 	if err != nil {
 		return nil, wire.ToStatus(model.Errorf(model.Precondition,
 			"provider %s: %v: check --issuer and --ca-file, and that the managers can reach it", p.GetName(), err))
+	}
+	if hadSecret && req.GetClientSecret() != "" {
+		if err := idp.CheckSecret(ctx, p, req.GetClientSecret()); err != nil {
+			return nil, wire.ToStatus(model.Errorf(model.Precondition,
+				"provider %s keeps its client secret: %v: copy the secret from the provider again", p.GetName(), err))
+		}
 	}
 	info := &skepv1.ProviderInfo{Provider: p, Warnings: warnings}
 	err = o.change(ctx, func(tx *store.Tx) error {

@@ -54,7 +54,7 @@ func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token str
 		return err
 	}
 	if was := r.GetSource(); gitsource.Server(was) != gitsource.Server(source) {
-		r.Token = ""
+		r.Token, r.FormerToken, r.FormerKeySeeds = "", nil, nil
 	} else {
 		source.CaCertificates = cmp.Or(source.GetCaCertificates(), was.GetCaCertificates())
 		if len(source.GetHostKeys()) == 0 {
@@ -64,7 +64,12 @@ func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token str
 	if !gitsource.SameDeployment(r.GetSource(), source) {
 		r.Generation++
 	}
-	r.Source, r.Token, r.Sync = source, cmp.Or(token, r.GetToken()), r.GetSync()+1
+	if token != "" && gitsource.SameBranch(r.GetSource(), source) {
+		gitsource.ReplaceToken(r, token)
+	} else if token != "" {
+		r.Token, r.FormerToken = token, nil
+	}
+	r.Source, r.Sync = source, r.GetSync()+1
 	if !gitsource.UsesSSH(source) || len(r.GetKeySeed()) > 0 {
 		return nil
 	}
@@ -72,8 +77,9 @@ func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token str
 }
 
 func (o *Server) newDeployKey(r *skepv1.GitRecord) error {
-	r.KeySeed = make([]byte, ed25519.SeedSize)
-	_, err := io.ReadFull(o.random, r.GetKeySeed())
+	seed := make([]byte, ed25519.SeedSize)
+	_, err := io.ReadFull(o.random, seed)
+	gitsource.ReplaceKey(r, seed)
 	return model.Wrap(model.Internal, err, "generate the deploy key")
 }
 

@@ -70,8 +70,8 @@ func (o *Server) ListGit(ctx context.Context, req *skepv1.ListGitRequest) (*skep
 	resp := new(skepv1.ListGitResponse)
 	for _, r := range records {
 		info := describe(s, r)
-		if plan := info.GetStatus().GetPlan(); plan != nil && access.Role < users.Operator {
-			plan.MissingGrants = nil // their names may be the values of stored variables
+		if plan := info.GetStatus().GetPlan(); plan != nil && !access.Role.ReadsValues() {
+			plan.Text, plan.MissingGrants = "", nil // they have commands, and the values of stored variables
 		}
 		if stackvariables.SeesAdvice(ctx, s) {
 			revealAdvice(s, info)
@@ -117,6 +117,7 @@ func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*
 				status.DeployedMessage = gitsource.CurrentMessage(tx.Snapshot(), req.GetStack())
 			}
 		}
+		gitsource.ConcludeTrial(r, status)
 		r.Status = status
 		gitsource.ExpireAcceptance(r)
 		gitsource.ExpireApply(r)

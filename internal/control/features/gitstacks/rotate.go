@@ -10,8 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// RotateGit replaces the token or the deploy key of a stack. The job tries it with a plan, because a check
-// could deploy.
+// RotateGit replaces the token or the deploy key of a stack. The old one stays in use unless the new one works.
 func (o *Server) RotateGit(ctx context.Context, req *skepv1.RotateGitRequest) (*skepv1.GitInfo, error) {
 	stack := req.GetStack()
 	s, err := o.state.Commit(ctx, func(tx *store.Tx) error {
@@ -22,7 +21,6 @@ func (o *Server) RotateGit(ctx context.Context, req *skepv1.RotateGitRequest) (*
 		if err := o.replaceCredential(r, req.GetToken()); err != nil {
 			return err
 		}
-		r.PlanRequest++
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})
 	if err != nil {
@@ -40,6 +38,7 @@ func (o *Server) replaceCredential(r *skepv1.GitRecord, token string) error {
 	case token == "":
 		return model.Invalidf("stack %s uses HTTPS, and has no deploy key: run `skep git rotate %[1]s --token-file FILE`", stack)
 	}
-	r.Token = token
+	gitsource.ReplaceToken(r, token)
+	r.PlanRequest++
 	return checkCredentials(r.GetSource(), token)
 }

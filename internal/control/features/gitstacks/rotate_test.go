@@ -39,7 +39,11 @@ func TestRotationChangesOnlyTheCredential(t *testing.T) {
 		if hasNewKey := string(got.GetKeySeed()) != string(want.GetKeySeed()) && info.GetPublicKey() != ""; hasNewKey != (c.token == "") {
 			t.Errorf("%s: the deploy key is %q", c.url, info.GetPublicKey())
 		}
-		want.Token, want.KeySeed, want.PlanRequest = c.token, got.GetKeySeed(), want.GetPlanRequest()+1
+		if c.token != "" {
+			want.Token, want.FormerToken, want.PlanRequest = c.token, new(want.GetToken()), want.GetPlanRequest()+1
+		} else {
+			want.KeySeed, want.FormerKeySeeds = got.GetKeySeed(), [][]byte{want.GetKeySeed()}
+		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Errorf("%s: %s", c.url, diff)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -63,6 +64,9 @@ func (o *Server) ListRuns(ctx context.Context, req *skepv1.ListRunsRequest) (*sk
 			}
 			if status.GetState() < api.TaskState_RUNNING {
 				task.Waiting = status.GetErr()
+			}
+			if workload.AwaitsClient(t) && feature.HoldsCommands(s.Whole().Node(t.GetNodeId()).GetDescription()) {
+				task.AttachTo = status.GetContainer().GetContainerId()
 			}
 			run.Tasks = append(run.Tasks, task)
 		}

@@ -3,7 +3,6 @@
 package notifications
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -93,8 +92,12 @@ func (o *Server) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetReque
 	return new(skepv1.UpdateTargetResponse), nil
 }
 
-// RotateTarget replaces the URLs or the key of a target. Its settings and its undelivered messages stay.
+// RotateTarget replaces the URLs or the key of a target, once new URLs have accepted a test. Its settings and its
+// undelivered messages stay.
 func (o *Server) RotateTarget(ctx context.Context, req *skepv1.RotateTargetRequest) (*skepv1.RotateTargetResponse, error) {
+	if err := o.testRotation(ctx, req); err != nil {
+		return nil, wire.ToStatus(err)
+	}
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		r := notify.Records().Get(tx.Snapshot(), req.GetName())
 		if r == nil {
@@ -109,6 +112,23 @@ func (o *Server) RotateTarget(ctx context.Context, req *skepv1.RotateTargetReque
 		return nil, wire.ToStatus(err)
 	}
 	return new(skepv1.RotateTargetResponse), nil
+}
+
+// testRotation tests the new URLs of a target. Its receiver cannot know a key before that has been generated.
+func (o *Server) testRotation(ctx context.Context, req *skepv1.RotateTargetRequest) error {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return err
+	}
+	t := notify.Records().Get(s, req.GetName()).GetTarget()
+	if t == nil {
+		return notFound(req.GetName())
+	}
+	if err := notify.Rotate(t, req); err != nil {
+		return err
+	}
+	t.Url, t.HeartbeatUrl = req.GetUrl(), req.GetHeartbeatUrl()
+	return model.Wrap(model.Precondition, o.test(ctx, s, t), "nothing was changed")
 }
 
 // ListTargets describes the targets, by name.
@@ -165,18 +185,7 @@ func (o *Server) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) 
 	if t == nil {
 		return nil, wire.ToStatus(notFound(req.GetName()))
 	}
-	ctx, cancel := context.WithTimeout(ctx, testTimeout)
-	defer cancel()
-	var sent, beaten error
-	if t.GetUrl() != "" {
-		item := &skepv1.NotificationItem{Status: notify.Event, Code: "test", Text: "this is a test of Skep's notifications"}
-		sent = model.Wrap(model.Precondition, o.sender.Send(ctx, t, s.Cluster().GetId(), notifier.NewMessage(item, time.Now())),
-			"send a message to notification target "+t.GetName())
-	}
-	if t.GetHeartbeatUrl() != "" && sent == nil {
-		beaten = model.Wrap(model.Precondition, o.sender.Beat(ctx, t), "send a heartbeat to notification target "+t.GetName())
-	}
-	if err := cmp.Or(sent, beaten); err != nil {
+	if err := o.test(ctx, s, t); err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	err = o.state.Update(ctx, func(tx *store.Tx) error {
@@ -191,4 +200,20 @@ func (o *Server) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	return new(skepv1.TestTargetResponse), nil
+}
+
+// test sends a message and a heartbeat to the URLs that a target has.
+func (o *Server) test(ctx context.Context, s *store.Snapshot, t *skepv1.NotifyTarget) error {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	if t.GetUrl() != "" {
+		item := &skepv1.NotificationItem{Status: notify.Event, Code: "test", Text: "this is a test of Skep's notifications"}
+		if err := o.sender.Send(ctx, t, s.Cluster().GetId(), notifier.NewMessage(item, time.Now())); err != nil {
+			return model.Wrap(model.Precondition, err, "send a message to notification target "+t.GetName())
+		}
+	}
+	if t.GetHeartbeatUrl() == "" {
+		return nil
+	}
+	return model.Wrap(model.Precondition, o.sender.Beat(ctx, t), "send a heartbeat to notification target "+t.GetName())
 }

@@ -37,13 +37,13 @@ func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRe
 	}
 	list := history.Of(s, service.GetId())
 	current := history.Current(service, list)
-	resp := new(skepv1.ListRevisionsResponse)
+	resp, differ := new(skepv1.ListRevisionsResponse), callersDiffer(ctx, s)
 	for i, r := range list {
 		info := &skepv1.RevisionInfo{
 			Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete, Unstable: r.Unstable,
 		}
 		if i+1 < len(list) {
-			info.Changes = settingChanges(s, list[i+1].Spec, r.Spec)
+			info.Changes = differ(s, list[i+1].Spec, r.Spec)
 		}
 		resp.Revisions = append(resp.Revisions, info)
 	}
@@ -56,7 +56,7 @@ func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRe
 		if err != nil {
 			return nil, wire.ToStatus(err)
 		}
-		resp.Compared = settingChanges(s, from.Spec, to.Spec)
+		resp.Compared = differ(s, from.Spec, to.Spec)
 	}
 	return resp, nil
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/restores"
 	"github.com/skep-dev/skep/internal/core/https/routes"
-	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -280,7 +279,6 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 	}
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
 	step := t.add("network", name, specdiff.PlanCreate, err)
-	warn(step, warning.Label, labels.NetworkWarnings(spec.GetAnnotations())...)
 	warn(step, warning.Network, alloc.HostWarnings(spec, t.before.Nodes())...)
 	t.refused = t.refused || err != nil
 }

@@ -292,7 +292,7 @@ func TestWritesDuringRollbackAreChecked(t *testing.T) {
 func TestHistoryRows(t *testing.T) {
 	r := newDeployments(t)
 	r.play("ok =two ok v2 updating auto")
-	stack, err := releases.StackRevisions(r.state.View(), "shop")
+	stack, err := releases.StackRevisions(r.state.View(), "shop", releases.DifferFor(true))
 	if err != nil || !stack[0].GetCurrent() {
 		t.Errorf("the stack's newest revision is not current: %v, %v", stack, err)
 	}

@@ -22,7 +22,7 @@ func (h *History) ListStackRevisions(
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	list, err := StackRevisions(s, req.GetStack())
+	list, err := StackRevisions(s, req.GetStack(), callersDiffer(ctx, s))
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -30,7 +30,7 @@ func (h *History) ListStackRevisions(
 }
 
 // StackRevisions returns a stack's revisions with their changes, newest first.
-func StackRevisions(s *store.Snapshot, stack string) ([]*skepv1.StackRevisionInfo, error) {
+func StackRevisions(s *store.Snapshot, stack string, differ Differ) ([]*skepv1.StackRevisionInfo, error) {
 	list, err := stackRevisions(s, stack)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func StackRevisions(s *store.Snapshot, stack string) ([]*skepv1.StackRevisionInf
 			Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete, Unstable: r.Unstable,
 		}
 		if i+1 < len(list) {
-			info.Steps = stackSteps(s, list[i+1].Specs, r.Specs)
+			info.Steps = stackSteps(s, list[i+1].Specs, r.Specs, differ)
 		}
 		out = append(out, info)
 	}
@@ -63,7 +63,7 @@ func stackRevisions(s *store.Snapshot, stack string) ([]history.StackRevision, e
 }
 
 // stackSteps returns the differences between the services of two revisions.
-func stackSteps(s *store.Snapshot, from, to []*api.ServiceSpec) []*skepv1.PlannedStep {
+func stackSteps(s *store.Snapshot, from, to []*api.ServiceSpec, differ Differ) []*skepv1.PlannedStep {
 	named := func(list []*api.ServiceSpec, name string) *api.ServiceSpec {
 		i := slices.IndexFunc(list, func(spec *api.ServiceSpec) bool { return spec.GetAnnotations().GetName() == name })
 		if i < 0 {
@@ -80,7 +80,7 @@ func stackSteps(s *store.Snapshot, from, to []*api.ServiceSpec) []*skepv1.Planne
 		old := named(from, name)
 		if old == nil {
 			add(specdiff.PlanCreate, name, nil)
-		} else if changes := settingChanges(s, old, spec); len(changes) > 0 {
+		} else if changes := differ(s, old, spec); len(changes) > 0 {
 			add(specdiff.PlanUpdate, name, changes)
 		}
 	}

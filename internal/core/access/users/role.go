@@ -11,13 +11,16 @@ const (
 	Discovery
 	// Auditor reads the audit log and all settings, but no environment values, configs, secrets or logs.
 	Auditor
-	// Viewer has read access, except to keys, tokens and the contents of containers.
+	// Viewer reads objects, redacted as for an auditor, and logs.
 	Viewer
 	// Operator changes services, networks, secrets and configs of the swarm.
 	Operator
 	// Admin has full access, which is equivalent to root on every node.
 	Admin
 )
+
+// ReadsValues reports whether r may read the values of variables, commands and the contents of configs.
+func (r Role) ReadsValues() bool { return r.Includes(Operator) }
 
 // Includes reports whether r has all permissions of other.
 func (r Role) Includes(other Role) bool {

@@ -11,6 +11,24 @@ import (
 // RunLabel marks the temporary job of `skep run SERVICE -- COMMAND`. Its value is the name of the service.
 const RunLabel = "skep.run"
 
+// AttachLabel marks a one-off command that starts only when its client has attached. Its value is the size of the
+// client's terminal, as from AttachValue.
+const AttachLabel = RunLabel + ".attach"
+
+// AttachValue returns a value of AttachLabel.
+func AttachValue(rows, columns uint32) string { return fmt.Sprintf("%dx%d", rows, columns) }
+
+// AwaitsClient reports whether a task belongs to a one-off command with AttachLabel.
+func AwaitsClient(t *api.Task) bool {
+	return t.GetServiceAnnotations().GetLabels()[AttachLabel] != "" && OneOffOf(t.GetServiceAnnotations()) != ""
+}
+
+// TerminalSize returns the rows and columns in a task's AttachLabel, or zeros.
+func TerminalSize(t *api.Task) (size [2]uint) {
+	_, _ = fmt.Sscanf(t.GetServiceAnnotations().GetLabels()[AttachLabel], "%dx%d", &size[0], &size[1]) // zero is unknown
+	return size
+}
+
 // Scheduled reports whether a service is a job with a schedule.
 func Scheduled(spec *api.ServiceSpec) bool {
 	return model.IsJob(spec) && spec.GetAnnotations().GetLabels()[ScheduleLabel] != ""

@@ -58,6 +58,13 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 			delete(m.GetVolumeOptions().GetLabels(), volumespec.ImplicitLabel)
 		}
 	}
+	if err := overrideVariables(c, req.GetEnv()); err != nil {
+		return nil, err
+	}
+	if attach := req.GetAttach(); attach != nil {
+		c.OpenStdin, c.Tty = attach.GetInput(), attach.GetTerminal()
+		spec.Annotations.Labels[workload.AttachLabel] = workload.AttachValue(attach.GetRows(), attach.GetColumns())
+	}
 	slot, node := dataOf(s, service)
 	for _, m := range c.GetMounts() {
 		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),
@@ -75,11 +82,24 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 	return spec, nil
 }
 
+// overrideVariables sets variables of a container. Unlike those of a service, their values are no templates.
+func overrideVariables(c *api.ContainerSpec, variables []string) error {
+	for _, variable := range variables {
+		name, value, hasValue := strings.Cut(variable, "=")
+		if !hasValue {
+			return model.Invalidf("variable %.80s has no value: write NAME=VALUE", name)
+		}
+		c.Env = slices.DeleteFunc(c.GetEnv(), func(other string) bool { return other == name || strings.HasPrefix(other, name+"=") })
+		c.Env = append(c.Env, name+"="+strings.ReplaceAll(value, "{{", `{{"{{"}}`))
+	}
+	return nil
+}
+
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
 	kept := map[string]string{workload.RunLabel: a.GetName()}
 	dropped := []string{
-		workload.RunLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
+		workload.RunLabel, workload.AttachLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
 		containeropt.OptionLabel("mac-address"), containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"),
 	}
 	for key, value := range maps.All(a.GetLabels()) {

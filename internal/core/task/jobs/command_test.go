@@ -1,11 +1,13 @@
 package jobs_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/core/task/secretenv"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -36,5 +38,18 @@ func TestCommandKeepsSecretVariables(t *testing.T) {
 	spec, err := jobs.CommandSpec(state.View(), service, &skepv1.RunCommandRequest{Command: []string{"migrate"}}, "x")
 	if labels := spec.GetAnnotations().GetLabels(); err != nil || labels[secretenv.Label] != "PASSWORD=key" {
 		t.Errorf("the command has the labels %v, %v", labels, err)
+	}
+}
+
+func TestCommandOverridesVariables(t *testing.T) {
+	service := fixture.Service("s1", "db", fixture.WithContainer(func(c *api.ContainerSpec) { c.Env = []string{"A=1", "AB=2"} }))
+	req := &skepv1.RunCommandRequest{Command: []string{"env"}, Env: []string{"A={{.x}}"}}
+	spec, err := jobs.CommandSpec(fixture.NewState(t, fixture.Cluster(), service).View(), service, req, "x")
+	if err != nil {
+		t.Fatal(err)
+	}
+	expanded, err := lifecycle.Expand(&api.Task{Spec: spec.GetTask()}, lifecycle.TemplateNode{})
+	if got := expanded.GetEnv(); err != nil || !slices.Equal(got, []string{"AB=2", "A={{.x}}"}) {
+		t.Errorf("the command gets %q, %v", got, err)
 	}
 }

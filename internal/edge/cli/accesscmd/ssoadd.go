@@ -41,9 +41,9 @@ Without --client-id, it is for the tokens of CI jobs. With --client-id, people s
 register a client at the provider, with the redirect URIs that this command prints. If the client has a
 secret, pass it with --client-secret-file. It stays on the managers, and no command shows it.
 
---replace replaces all settings of a provider, except that the same issuer and client ID keep their
-secret. It lists the settings that you omit, and asks or warns. The provider's users then need new login
-files, and another issuer or client ID revokes their certificates. skep sso rotate replaces only the secret.
+--replace changes a provider. The settings that you omit stay, and an empty value resets one. The secret
+stays for the same issuer and client ID. The provider's users then need new login files, and another issuer
+or client ID revokes their certificates. skep sso rotate replaces only the secret.
 
 Some providers send groups only with --scope groups. Google, Entra ID, GitLab and Keycloak refuse that scope.`,
 		Example: `  skep sso add github --issuer https://token.actions.githubusercontent.com
@@ -53,12 +53,15 @@ Some providers send groups only with --scope groups. Google, Entra ID, GitLab an
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			p.Name = given[0]
+			old, err := o.keepSettings(c, a)
+			if err != nil {
+				return err
+			}
 			if err := o.read(c, a); err != nil {
 				return err
 			}
-			if err := o.prepareReplacement(c, a); err != nil {
-				return err
-			}
+			keepsSecret := !o.noSecret && old.GetHasSecret() && signin.SameClient(old, p)
+			p.HasSecret = p.GetHasSecret() || keepsSecret
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, o.req), func(info *skepv1.ProviderInfo) error {
 				printAddedProvider(c.Context(), a, p, info.GetUsers())
 				warnOfProvider(a, info)
@@ -73,7 +76,7 @@ Some providers send groups only with --scope groups. Google, Entra ID, GitLab an
 	c.Flags().Uint16Var(&o.port, "callback-port", 0, "local port of skep login, if the provider needs it in the redirect URI (default any)")
 	c.Flags().StringSliceVar(&p.Scopes, "scope", nil, "scope to request besides openid, email and profile (repeatable)")
 	c.Flags().StringVar(&o.caFile, "ca-file", "", "CA certificates of the provider's server, in PEM (default those of the system)")
-	c.Flags().BoolVar(&o.req.Replace, "replace", false, "replace an existing provider of this name")
+	c.Flags().BoolVar(&o.req.Replace, "replace", false, "change an existing provider of this name")
 	return c
 }
 
@@ -84,12 +87,12 @@ func (o *providerOptions) read(c *cobra.Command, a *cmdutil.App) (err error) {
 	switch {
 	case p.GetIssuer() == "":
 		return fmt.Errorf("provider %s needs --issuer: the URL that its tokens have in the claim iss", p.GetName())
-	case c.Flags().Changed("client-id") && p.GetClientId() == "":
+	case c.Flags().Changed("client-id") && p.GetClientId() == "" && !o.req.GetReplace():
 		return errors.New("--client-id is empty: name the client for people, or remove the flag for CI jobs")
 	case p.GetHasSecret() && o.noSecret:
 		return errors.New("--client-secret-file and --no-client-secret exclude each other")
 	}
-	if c.Flags().Changed("ca-file") {
+	if resetsCA := o.req.GetReplace() && o.caFile == ""; c.Flags().Changed("ca-file") && !resetsCA {
 		if p.Ca, err = readCAFile(o.caFile); err != nil {
 			return err
 		}
@@ -101,24 +104,21 @@ func (o *providerOptions) read(c *cobra.Command, a *cmdutil.App) (err error) {
 	return err
 }
 
-// prepareReplacement confirms the settings that a replaced provider loses. It keeps its secret, if its issuer and
-// client stay the same.
-func (o *providerOptions) prepareReplacement(c *cobra.Command, a *cmdutil.App) error {
-	if !o.req.GetReplace() {
-		return nil
-	}
+// keepSettings gives a provider the settings of the one that it replaces whose flags were omitted. It returns that one, or
+// nil.
+func (o *providerOptions) keepSettings(c *cobra.Command, a *cmdutil.App) (old *skepv1.IdentityProvider, err error) {
 	p := o.req.GetProvider()
-	old, err := findProvider(c.Context(), a, p.GetName())
-	if err != nil {
-		return err
+	if o.req.GetReplace() {
+		old, err = findProvider(c.Context(), a, p.GetName())
 	}
-	p.HasSecret = p.GetHasSecret() || !o.noSecret && old.GetHasSecret() && signin.SameClient(old, p)
-	return a.ConfirmResets(c, "provider "+p.GetName(), true, []cmdutil.Setting{
-		{Flag: "client-id", IsSet: old.GetClientId() != "", Values: []string{old.GetClientId()}},
-		{Flag: "callback-port", IsSet: old.GetCallbackPort() != 0, Values: []string{fmt.Sprint(old.GetCallbackPort())}},
-		{Flag: "scope", IsSet: len(old.GetScopes()) > 0, Values: old.GetScopes()},
-		{Flag: "ca-file", IsSet: len(old.GetCa()) > 0, Values: []string{"FILE"}},
-	})
+	cmdutil.Keep(c, "issuer", &p.Issuer, old.GetIssuer())
+	cmdutil.Keep(c, "client-id", &p.ClientId, old.GetClientId())
+	cmdutil.Keep(c, "ca-file", &p.Ca, old.GetCa())
+	if signin.ForPeople(p) {
+		cmdutil.Keep(c, "callback-port", &o.port, uint16(old.GetCallbackPort()))
+		cmdutil.Keep(c, "scope", &p.Scopes, old.GetScopes())
+	}
+	return old, err
 }
 
 // findProvider returns the provider with a name, or nil.

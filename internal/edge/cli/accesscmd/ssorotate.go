@@ -17,7 +17,7 @@ func ssoRotateCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rotate PROVIDER --client-secret-file FILE",
 		Short: "Replace the client secret of an identity provider",
 		Long: `Replace the client secret of a provider, which the managers must be able to reach. Its settings stay, and the
-login files and sessions of its users remain valid.`,
+login files and sessions of its users remain valid. If the provider refuses the new secret, the old one stays.`,
 		Example: `  skep sso rotate corp --client-secret-file secret.txt`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -36,7 +36,7 @@ login files and sessions of its users remain valid.`,
 				return err
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, req), func(*skepv1.ProviderInfo) error {
-				a.Infof("Replaced the client secret of provider %s. It is checked only at a sign-in, "+
+				a.Infof("Replaced the client secret of provider %s. Some providers check it only at a sign-in, "+
 					"so try one before you delete the old secret.", given[0])
 				return nil
 			})

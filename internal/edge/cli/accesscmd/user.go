@@ -84,7 +84,7 @@ func printKept(a *cmdutil.App, kept []string) {
 const selfRenewHelp = "let the user renew a valid certificate without an admin"
 
 const rolesHelp = `
-  viewer    reads objects and their state, including logs
+  viewer    reads objects, their state and logs, but no values of variables, commands or configs
   operator  also changes services, networks, secrets and configs: deploys stacks
   auditor   reads the audit log and all settings, but no environment values, configs or secrets
   admin     has full access, equivalent to root on every node

@@ -54,10 +54,13 @@ func (a *App) AskSecret(prompt string) (string, error) {
 	return a.ReadKey("-")
 }
 
-// Confirm prompts the user for confirmation, unless yes is set.
+// Confirm asks for confirmation on a terminal, unless yes is set. A script needs yes: its input is not meant as an answer.
 func (a *App) Confirm(yes bool) error {
 	if yes {
 		return nil
+	}
+	if !a.ReadsTerminal() {
+		return errors.New("nothing was changed: there is no terminal to ask on, so give --yes")
 	}
 	yes, err := a.Ask("\nContinue?")
 	if err == nil && !yes {

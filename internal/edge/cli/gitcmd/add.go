@@ -47,10 +47,9 @@ skep git sync --accept.
 A new connection rolls back the stateless services of a failed commit, and asks before a deployment by
 hand. skep git set describes and changes both.
 
-Repeat the command to change the settings. It keeps those two and the deploy key, and for the same server
-also the token, the host key and the root certificates. It lists the others that you omit, and asks before
-it resets them. A script gets a warning, but must reset --branch, --path and --file with an empty value.
-To replace only the token or the deploy key, use skep git rotate.
+Repeat the command to change settings. Those that you omit stay, and an empty value or false resets one, as
+in --path= or --prune=false. The deploy key stays too, and for the same server also the token, the host key
+and the root certificates. To replace only the token or the deploy key, use skep git rotate.
 
 Services with the key build need skep allow builds --stack STACK. Variables come from skep env.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
@@ -61,7 +60,9 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			source.Stack, source.Url, source.Every = given[0], given[1], durationpb.New(every)
 			source.Timeout = durationpb.New(cmdutil.ExplicitTimeout(c, timeout))
-			source.Files = slices.DeleteFunc(source.GetFiles(), func(file string) bool { return file == "" })
+			for _, list := range []*[]string{&source.Files, &source.Watch, &source.Profiles} {
+				*list = slices.DeleteFunc(*list, func(value string) bool { return value == "" })
+			}
 			req := &skepv1.PutGitRequest{Source: source}
 			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
 				return err
@@ -75,7 +76,7 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 			if err := gitsource.Normalize(source); err != nil {
 				return err
 			}
-			was, err := confirmResets(c, a, req, yes)
+			was, err := keepSettings(c, a, source)
 			if err != nil {
 				return err
 			}

@@ -31,8 +31,7 @@ env_file: .env gets all of them, except the values of secrets, and the file may 
 They override the values in .env. In ${NAME}, the environment of skep deploy and its --env-file take
 precedence.
 
-The swarm stores them encrypted. The operators of the stack can read them. Viewers can read a value
-once it is in a service's environment, unless the service lists it in the label skep.secret.env.
+The swarm stores them encrypted. The operators of the stack can read them, and viewers cannot.
 
 The swarm records who sets each variable. An admin's deployment refuses an operator's value if it would
 change a service with access to its hosts, or select a file of the admin's computer. The admin adopts
@@ -117,8 +116,11 @@ func envSetCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Store variables for a stack",
 		Long: `Store variables for a stack, which need not exist yet. A name without a value takes that of your
 environment, which keeps it out of the shell's history. References in an --env-file, such as ${HOST},
-are resolved before its values are stored. Running services get new values with the next deployment,
-or with skep env apply if the stack follows a git branch.`,
+are resolved before its values are stored.
+
+A service gets a variable only if its compose file uses it, as ${NAME} or with env_file: .env, and only
+with the next deployment, or with skep env apply if the stack follows a git branch. The deployment names
+the variables that no file uses.`,
 		Example: `  skep env set shop DOMAIN=shop.example.com REPLICAS=3
   skep env set shop --env-file .env`,
 		Args: cmdutil.Args(1, -1),
@@ -225,11 +227,12 @@ func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariabl
 			return nil
 		}
 		names := slices.Concat(slices.Sorted(maps.Keys(req.GetSet())), req.GetRemove(), req.GetRestore())
-		next := "the next deployment applies that"
+		next := "the next deployment"
 		if _, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack())); err == nil {
-			next = "the next commit or `skep env apply " + req.GetStack() + "` applies that"
+			next = "the next commit or `skep env apply " + req.GetStack() + "`"
 		}
-		a.Infof("%s %s for stack %s: %s", done, phrase.Few(names), req.GetStack(), next)
+		a.Infof("%s %s for stack %s: only services whose files use a variable get the change, with %s",
+			done, phrase.Few(names), req.GetStack(), next)
 		return nil
 	})
 }

@@ -21,10 +21,11 @@ func rotateCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Replace the credential with which a stack reads its repository. All settings stay, and so do the webhook, a
 pause, a rollback and a held or failed commit. Only admins can do so.
 
-For an HTTPS URL, give the new token. The command stores it, and then fails if the server refuses it.
+For an HTTPS URL, give the new token. It is tested before anything else uses it. If it cannot read the
+branch, the command fails, and the stack keeps the old one.
 
-For an SSH URL, the swarm generates a new deploy key. No commit is deployed until you have added it to the
-repository. skep git ls STACK shows it again.
+For an SSH URL, the swarm generates a new deploy key, which you add to the repository. The old key stays in
+use until then. skep git ls STACK shows the new one again, and skep git sync --plan STACK tests it.
 
 Then revoke the old token or key at the git host.`,
 		Example: `  skep git rotate blog --token-file token.txt
@@ -44,7 +45,7 @@ Then revoke the old token or key at the git host.`,
 			}
 			a.Infof("replaced the deploy key of stack %s", given[0])
 			printDeployKey(a, info)
-			a.Infof("Remove the old key there. `skep git sync --plan %s` then tests the new one.", given[0])
+			a.Infof("Test it with `skep git sync --plan %s`, and then remove the old key there.", given[0])
 			return a.PrintResponse(info, nil)
 		},
 	}
@@ -55,22 +56,30 @@ Then revoke the old token or key at the git host.`,
 // tryToken waits until the job of a stack has used a new token, unless it does not run.
 func tryToken(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
 	stack := info.GetSource().GetStack()
-	a.Infof("replaced the token of stack %s", stack)
 	if source := info.GetSource(); source.GetUrl() != gitsource.URLWithoutUser(source) {
-		a.Infof("note: its URL also has a user name. If that is an old token, repeat your `skep git add` command without it")
+		a.Infof("note: the stack's URL also has a user name. If that is an old token, repeat your `skep git add` command without it")
 	}
 	if info.GetJobError() != "" {
-		a.Infof("it has not been tested: `skep git ls %s` shows the result of the next check", stack)
+		a.Infof("the job of stack %s does not run, so the token has not been tested: it replaces the old one only if it works then. "+
+			"Check with `skep git sync --plan %[1]s` before you revoke that", stack)
 		return a.PrintResponse(info, nil)
 	}
 	info, err := awaitPlan(ctx, a, info)
 	if err != nil {
 		return err
 	}
-	if cause := info.GetStatus().GetFetchError(); cause != "" {
-		return errors.Join(a.PrintResponse(info, nil),
-			fmt.Errorf("stack %s has the new token, but cannot read its branch: %s", stack, cause))
+	if err := tokenError(info); err != nil {
+		return errors.Join(a.PrintResponse(info, nil), err)
 	}
-	a.Infof("the server accepts it: revoke the old token there. New commits are deployed with the next check")
+	a.Infof("replaced the token of stack %s, and the server accepts it: revoke the old token there", stack)
 	return a.PrintResponse(info, nil)
+}
+
+// tokenError returns why the plan that has tested a new token has not accepted it, or nil.
+func tokenError(info *skepv1.GitInfo) error {
+	if plan := info.GetStatus().GetPlan(); plan.GetCommit() == nil {
+		return fmt.Errorf("stack %s keeps its old token, because the new one cannot read the branch: %s",
+			info.GetSource().GetStack(), plan.GetError())
+	}
+	return nil
 }

@@ -34,6 +34,9 @@ func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, was *sk
 		return a.PrintResponse(info, nil)
 	}
 	info, err = awaitPlan(ctx, a, info)
+	if err == nil && req.GetToken() != "" && gitsource.SameBranch(was.GetSource(), req.GetSource()) {
+		err = tokenError(info)
+	}
 	if err == nil && info.GetStatus().GetOfferedHostKey() != "" && len(info.GetSource().GetHostKeys()) == 0 {
 		info, err = trust(ctx, a, info, yes)
 	}

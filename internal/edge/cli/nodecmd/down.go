@@ -41,8 +41,8 @@ bridge and firewall rules, its systemd unit and its docker context. The data is 
 skep up it is the same node of the same swarm, with its images, volumes and secrets.
 
 With --keep-data=false, the node first leaves its swarm. A manager is demoted first if other
-managers remain. The command then deletes everything in the data directory. On a terminal, it first
-names the volumes and asks.
+managers remain. The command then deletes everything in the data directory. It first names the
+volumes, and asks on a terminal. A script needs --yes.
 
 If you started the daemon with skep daemon, stop it yourself. Then run this command with that
 daemon's --data-root and --exec-root to clean up what it left on the host.`,
@@ -59,7 +59,7 @@ daemon's --data-root and --exec-root to clean up what it left on the host.`,
 			if err := cmdutil.RequireRoot("stopping a node"); err != nil {
 				return err
 			}
-			if !keep && !yes && a.ReadsTerminal() {
+			if !keep && !yes {
 				if err := confirmDeletion(a, dataRoot); err != nil {
 					return err
 				}

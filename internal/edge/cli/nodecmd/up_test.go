@@ -201,7 +201,7 @@ func TestUpAndDown(t *testing.T) {
 	if _, err := run(flags...); err != nil {
 		t.Fatalf("up after down: %v", err)
 	}
-	if out, err := run("down", "--data-root="+dir+"/data", "--keep-data=false"); err != nil || !strings.Contains(out, "leaving the swarm") {
+	if out, err := run("down", "--data-root="+dir+"/data", "--keep-data=false", "--yes"); err != nil || !strings.Contains(out, "leaving the swarm") {
 		t.Errorf("down without data: %v\n%s", err, out)
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, "data")); err != nil || len(entries) != 0 {
@@ -312,7 +312,7 @@ func TestDownFindsTheDaemonThatRuns(t *testing.T) {
 	if err := os.WriteFile(dir+"/run/skep.pid", []byte("1\n1\n"), 0o600); err != nil { // as such a start left it
 		t.Fatal(err)
 	}
-	if out, err := run("down", "--data-root="+dir+"/data", "--keep-data=false"); err != nil || holder.Alive() {
+	if out, err := run("down", "--data-root="+dir+"/data", "--keep-data=false", "--yes"); err != nil || holder.Alive() {
 		t.Errorf("down: %v, and the daemon runs: %v\n%s", err, holder.Alive(), out)
 	}
 }
@@ -333,7 +333,7 @@ func TestDownKeepsTheDataOfARunningDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreignDaemon(t, dir)
-	if _, err := run("down", "--data-root="+dir+"/data", "--keep-data=false"); err == nil || !strings.Contains(err.Error(), "stop it first") {
+	if _, err := run("down", "--data-root="+dir+"/data", "--keep-data=false", "--yes"); err == nil || !strings.Contains(err.Error(), "stop it first") {
 		t.Errorf("down: %v", err)
 	}
 	if !localfile.Exists(dir + "/data/up.json") {

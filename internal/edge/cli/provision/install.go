@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/printable"
@@ -33,9 +36,6 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 	if from == "" {
 		return fmt.Errorf("the server does not have %s: give --from the URL or the directory of its release", name)
 	}
-	if warning := InsecureWarning(from); warning != "" {
-		h.printf("warning: %s", warning)
-	}
 	h.printf("installing %s", name)
 	if err = h.Stage(ctx, from, version); err == nil {
 		_, err = h.must(ctx, installCommand(version))
@@ -48,13 +48,39 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 
 func isURL(from string) bool { return strings.Contains(from, "://") }
 
-// InsecureWarning returns the warning for a release that is downloaded without TLS, or "".
-func InsecureWarning(from string) string {
-	if !isURL(from) || strings.HasPrefix(strings.ToLower(from), "https://") || strings.HasPrefix(from, "file://") {
-		return ""
+// checkSource refuses a release that the host would download without TLS, unless that is from a private network.
+func (h Host) checkSource(ctx context.Context, from string) error {
+	if !isURL(from) {
+		return nil
 	}
-	return "the release is downloaded without TLS, so anyone on the network path can change what the servers run as root: " +
-		"give --from an https:// URL or a local directory"
+	u, err := url.Parse(from)
+	if err != nil || u.Scheme == "https" || u.Scheme == "file" {
+		return err
+	}
+	addresses := h.resolve(ctx, u.Hostname())
+	if len(addresses) > 0 && !slices.ContainsFunc(addresses, isPublic) {
+		return nil
+	}
+	return fmt.Errorf("%s is not known to be in a private network, so without TLS anyone on the network path could change what the server runs "+
+		"as root: give --from an https:// URL or a local directory", u.Hostname())
+}
+
+func isPublic(addr netip.Addr) bool {
+	return addr.IsGlobalUnicast() && !addr.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(addr)
+}
+
+// resolve returns the addresses that a name has on the host, if any.
+func (h Host) resolve(ctx context.Context, name string) (addresses []netip.Addr) {
+	if addr, err := netip.ParseAddr(name); err == nil {
+		return []netip.Addr{addr.Unmap()}
+	}
+	out, _ := h.Shell.Output(ctx, printable.Command("getent", "ahosts", name)) // it fails for an unknown name
+	for word := range strings.FieldsSeq(out) {
+		if addr, err := netip.ParseAddr(word); err == nil {
+			addresses = append(addresses, addr.Unmap())
+		}
+	}
+	return addresses
 }
 
 // installCommand returns the command line of the install script, for the files in the shell's directory.
@@ -97,6 +123,9 @@ func (h Host) choosePackage(ctx context.Context, from, version string) (string, 
 
 // transferScript puts the install script and the list of a release's files into the shell's directory.
 func (h Host) transferScript(ctx context.Context, from string) error {
+	if err := h.checkSource(ctx, from); err != nil {
+		return err
+	}
 	return errors.Join(h.transfer(ctx, from, "install.sh"), h.transfer(ctx, from, "SHA256SUMS"))
 }
 
@@ -104,8 +133,8 @@ func (h Host) transferScript(ctx context.Context, from string) error {
 func (h Host) transfer(ctx context.Context, from, name string) error {
 	if isURL(from) {
 		const download = "if command -v curl >/dev/null; then curl -fsSL %s; else wget -nv -O- %[1]s; fi >%s"
-		url := strings.TrimSuffix(from, "/") + "/" + name
-		if _, err := h.must(ctx, fmt.Sprintf(download, printable.Command(url), printable.Command(name))); err != nil {
+		file := strings.TrimSuffix(from, "/") + "/" + name
+		if _, err := h.must(ctx, fmt.Sprintf(download, printable.Command(file), printable.Command(name))); err != nil {
 			return fmt.Errorf("download %s: %w", name, err)
 		}
 		return nil

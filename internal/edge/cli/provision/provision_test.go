@@ -22,7 +22,8 @@ func fakeHost(t *testing.T) Host {
 	dir := t.TempDir()
 	for name, script := range map[string]string{
 		"ssh": `[ "$1" != -G ] || exit; for last; do :; done; exec sh -c "$last"`, "id": "echo 0", "skep": "", "apt-get": "", "uname": "echo x86_64",
-		"curl": `case $2 in *SUMS) printf '%064d  %s\r\n' 0 ` + deb + ` 0 skep_1.1.0_arm64.deb ;; *) echo "touch ran; echo ` + deb + `" ;; esac`,
+		"getent": `case $2 in lan.*) echo "10.0.0.5 STREAM $2" ;; both.*) printf '10.0.0.5 RAW\n192.0.2.1 RAW\n' ;; *) exit 2 ;; esac`,
+		"curl":   `case $2 in *SUMS) printf '%064d  %s\r\n' 0 ` + deb + ` 0 skep_1.1.0_arm64.deb ;; *) echo "touch ran; echo ` + deb + `" ;; esac`,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 			t.Fatal(err)
@@ -68,10 +69,15 @@ func TestOfferRunsNothing(t *testing.T) {
 	}
 }
 
-func TestInsecureWarning(t *testing.T) {
-	for from, want := range map[string]bool{"http://a.invalid": true, "HTTP://a.invalid": true, release: false, "dist": false} {
-		if got := InsecureWarning(from); (got != "") != want {
-			t.Errorf("%s: %q", from, got)
+func TestReleaseWithoutTLSNeedsPrivateAddress(t *testing.T) {
+	h := fakeHost(t)
+	for from, isRefused := range map[string]bool{
+		"http://192.0.2.1:81/skep": true, "HTTP://both.invalid": true, "http://unknown.invalid": true, "ftp://[2001:db8::1]": true,
+		"http://lan.invalid": false, "http://192.168.1.2": false, release: false,
+	} {
+		err := h.Stage(t.Context(), from, "1.1.0")
+		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "without TLS") {
+			t.Errorf("%s: %v", from, err)
 		}
 	}
 }

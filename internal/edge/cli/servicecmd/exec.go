@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -33,7 +31,10 @@ selects that task. The command needs the role admin, or an operator whose stacks
 
 Without COMMAND, a shell starts: bash if the image has it, otherwise sh. If skep runs in a terminal, the
 command gets a TTY. The exit code is the command's. Options go before SERVICE; everything after it is the
-command.`,
+command.
+
+Input from a file or a pipe needs -i. Without it, skep fails instead of dropping the input; add </dev/null
+if the input is meant for something else, such as a loop around skep.`,
 		Example: `  skep exec shop_web
   skep exec shop_web.2 ls -l /data
   skep exec -i shop_db psql -U postgres < dump.sql`,
@@ -69,9 +70,10 @@ command.`,
 				o.AttachStdin = stdin != nil
 			}
 			if o.TTY && o.AttachStdin && stdin == nil {
-				return errors.New("the input is not a terminal: leave -t out")
+				return errNoTerminal
 			}
-			return runExec(c.Context(), a, d, nearest(tasks, node.NodeID).Status.ContainerStatus.ContainerID, o)
+			target := nearest(tasks, node.NodeID).Status.ContainerStatus.ContainerID
+			return guardInput(a, o.AttachStdin, func() error { return runExec(c.Context(), a, d, target, o) })
 		},
 	}
 	f := c.Flags()
@@ -83,14 +85,6 @@ command.`,
 	f.StringArrayVarP(&o.Env, "env", "e", nil, "set an environment variable of the command: NAME=VALUE")
 	f.BoolVar(&o.Privileged, "privileged", false, "give the command all capabilities")
 	return c
-}
-
-// terminalOf returns the stream's terminal, or nil if it is not one.
-func terminalOf(stream any) *os.File {
-	if f, ok := stream.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		return f
-	}
-	return nil
 }
 
 // findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "".
@@ -178,9 +172,8 @@ func hasContainer(t swarm.Task) bool {
 // ExitError.
 func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container string, o client.ExecCreateOptions) error {
 	o.AttachStdout, o.AttachStderr = true, true
-	screen := terminalOf(cmdutil.Raw(a.Out))
 	if o.TTY {
-		o.ConsoleSize = sizeOf(screen)
+		o.ConsoleSize = sizeOf(terminalOf(cmdutil.Raw(a.Out)))
 	}
 	made, err := d.ExecCreate(ctx, container, o)
 	if err != nil {
@@ -194,14 +187,14 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 	stop := context.AfterFunc(ctx, stream.Close)
 	defer stop()
 	if o.TTY {
-		if stdin := terminalOf(a.In); stdin != nil && o.AttachStdin {
-			before, err := term.MakeRaw(int(stdin.Fd()))
-			if err != nil {
-				return fmt.Errorf("prepare the terminal: %w", err)
-			}
-			defer term.Restore(int(stdin.Fd()), before) //nolint:errcheck // the terminal may be gone
+		restore, err := useTerminal(ctx, a, o.AttachStdin, func(ctx context.Context, size client.ConsoleSize) error {
+			_, err := d.ExecResize(ctx, made.ID, client.ExecResizeOptions(size))
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		defer followSize(ctx, d, made.ID, screen)()
+		defer restore()
 	}
 	if o.AttachStdin {
 		go func() { // ends with the input or with this process
@@ -236,47 +229,4 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 func hasRunOutOfMemory(ctx context.Context, d *client.Client, container string) bool {
 	c, err := d.ContainerInspect(ctx, container, client.ContainerInspectOptions{})
 	return err == nil && c.Container.State != nil && c.Container.State.OOMKilled
-}
-
-// sizeOf returns the size of a terminal, zero for none.
-func sizeOf(screen *os.File) client.ConsoleSize {
-	if screen == nil {
-		return client.ConsoleSize{}
-	}
-	width, height, err := term.GetSize(int(screen.Fd()))
-	if err != nil || width <= 0 || height <= 0 {
-		return client.ConsoleSize{}
-	}
-	return client.ConsoleSize{Width: uint(width), Height: uint(height)}
-}
-
-// followSize propagates terminal resizes to the command until the returned function is called.
-func followSize(ctx context.Context, d *client.Client, exec string, screen *os.File) (stop func()) {
-	if screen == nil {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	changes, ignore := resizes()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for sent := sizeOf(screen); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-changes:
-			}
-			if size := sizeOf(screen); size != sent {
-				// The command may have exited or not started yet; the next resize sends the size again.
-				if _, err := d.ExecResize(ctx, exec, client.ExecResizeOptions(size)); err == nil {
-					sent = size
-				}
-			}
-		}
-	}()
-	return func() {
-		ignore()
-		cancel()
-		<-done
-	}
 }

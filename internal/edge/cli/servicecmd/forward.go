@@ -1,19 +1,15 @@
 package servicecmd
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/containerd/errdefs"
-	"github.com/containerd/errdefs/pkg/errhttp"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
@@ -142,51 +138,5 @@ func (f *forwarder) dial(ctx context.Context) (_ net.Conn, input io.Reader, _ er
 	if err != nil {
 		return nil, nil, err
 	}
-	url := fmt.Sprintf("http://%s/containers/%s/forward?port=%d", client.DummyHost, t.Status.ContainerStatus.ContainerID, f.port)
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, http.NoBody)
-	if err != nil {
-		return nil, nil, err
-	}
-	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", "tcp")
-	conn, err := f.daemon.Dialer()(ctx)
-	if err != nil {
-		return nil, nil, cmdutil.Unreachable(f.daemon, err)
-	}
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	buffered := bufio.NewReader(conn)
-	if err = req.Write(conn); err == nil {
-		err = readUpgrade(buffered, req)
-	}
-	if err != nil {
-		_ = conn.Close() // nothing was forwarded
-		return nil, nil, err
-	}
-	return conn, buffered, nil
-}
-
-// refusal is the error response of a daemon.
-type refusal struct {
-	Message string `json:"message"`
-	status  int
-}
-
-func (r *refusal) Error() string { return r.Message }
-
-// Unwrap returns the error of package errdefs for the status.
-func (r *refusal) Unwrap() error { return errhttp.ToNative(r.status) }
-
-// readUpgrade reads the response to a request for an upgrade, and returns an error unless that was granted.
-func readUpgrade(from *bufio.Reader, req *http.Request) error {
-	resp, err := http.ReadResponse(from, req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close() //nolint:errcheck // an upgrade has no body
-	if resp.StatusCode == http.StatusSwitchingProtocols {
-		return nil
-	}
-	refused := &refusal{Message: resp.Status, status: resp.StatusCode}
-	_ = json.NewDecoder(io.LimitReader(resp.Body, 1<<16)).Decode(refused) // otherwise the status is the message
-	return refused
+	return dialUpgrade(ctx, f.daemon, fmt.Sprintf("/containers/%s/forward?port=%d", t.Status.ContainerStatus.ContainerID, f.port))
 }

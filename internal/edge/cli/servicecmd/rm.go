@@ -25,8 +25,9 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rm STACK…",
 		Short: "Remove stacks or services",
 		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are
-gone. The stack's history is deleted, so skep rollback cannot undo this. Its variables and its git connection
-are kept: the next commit deploys it again, unless you run skep git rm.
+gone. The stack's history is deleted, so skep rollback cannot undo this. Its variables and its rotated secrets
+are kept for the next deployment. So is its git connection: the next commit deploys it again, unless you run
+skep git rm.
 
 The command names the volumes and backups, which stay. skep volume rm deletes a volume. A standby copy goes
 with its service, but is deleted only while the volume's node has the data.

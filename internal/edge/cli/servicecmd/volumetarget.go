@@ -45,8 +45,8 @@ lists what is covered, and what is not.
 
 Backups are encrypted with a recovery key. For a new location, -o writes a new key to a file. Keep that
 outside the swarm: without it no backup can be read once the swarm is lost, and with it all can. For a
-location that has backups, or to change the settings of a target, pass its key with --key. The command
-lists the settings that you omit, and asks or warns. A script needs --swarm=false to end those backups.
+location that has backups, or to change the settings of a target, pass its key with --key. The settings
+that you omit stay: --all=false, --swarm=false and --secret= reset them.
 
 The secret of an S3 target has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, and may set
 other variables that begin with AWS_. That of a REST server has RESTIC_REST_USERNAME=… and
@@ -98,8 +98,8 @@ To replace the credentials, run skep secret rotate.`,
 	return c
 }
 
-// prepareTarget lets a target that is added again keep --all, unless the flag is given, and confirms the settings that
-// it loses. With --all, it checks that the leader would not ignore that.
+// prepareTarget lets a target that is added again keep the settings whose flags were omitted. With --all, it checks that the
+// leader would not ignore that.
 func prepareTarget(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget, location string) error {
 	list, err := cmdutil.Call(c.Context(), a, (*skepclient.Client).ListBackupTargets)
 	if err != nil && deploy.Transient(err) { // adding the target reports other errors
@@ -109,15 +109,9 @@ func prepareTarget(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget
 		if !strings.EqualFold(old.GetName(), target.GetName()) || old.GetLocation() != location { // the leader refuses another location
 			continue
 		}
-		if !c.Flags().Changed("all") {
-			target.All = old.GetAll()
-		}
-		if err := a.ConfirmResets(c, "backup target "+old.GetName(), true, []cmdutil.Setting{
-			{Flag: "secret", IsSet: old.GetSecret() != "", Values: []string{old.GetSecret()}},
-			{Flag: "swarm", IsSet: old.GetSwarm() && !target.GetAll(), Reset: "--swarm=false"},
-		}); err != nil {
-			return err
-		}
+		cmdutil.Keep(c, "all", &target.All, old.GetAll())
+		cmdutil.Keep(c, "swarm", &target.Swarm, old.GetSwarm())
+		cmdutil.Keep(c, "secret", &target.Secret, old.GetSecret())
 	}
 	if !target.GetAll() {
 		return nil

@@ -15,7 +15,8 @@ func nodesLeaveCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "leave",
 		Short: "Take a node out of its swarm, and keep its volumes",
 		Long: `Take the node that the command connects to out of its swarm, as docker swarm leave does. Its tasks are
-removed, and its images and named volumes are kept. It can then join again, as a new node.
+stopped with their stop signals and grace periods, and removed. Its images and named volumes are kept. It
+can then join again, as a new node.
 
 A manager needs --force, and deletes its copy of the swarm's state. Demote it first, unless the swarm has
 removed it or you are restoring a backup.`,

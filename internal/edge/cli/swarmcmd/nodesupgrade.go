@@ -58,9 +58,6 @@ a node runs the release, it continues only if all services work, or with --ignor
 			if u.from = cmp.Or(u.from, a.Getenv("SKEP_RELEASE")); u.from == "" {
 				return errors.New("no release is selected: give --from its URL or directory")
 			}
-			if warning := provision.InsecureWarning(u.from); warning != "" {
-				a.Warn(warning)
-			}
 			defer u.logOut()
 			return u.run(c.Context(), strings.Split(strings.Join(given, ","), ",")) // as in SKEP_HOST
 		},

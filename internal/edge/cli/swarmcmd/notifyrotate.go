@@ -19,7 +19,8 @@ func notifyRotateCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rotate NAME [URL]",
 		Short: "Replace the URL or the signing key of a target",
 		Long: `Replace the URL, the heartbeat URL or the signing key of a target. What you omit stays, and so do the
-target's settings and its undelivered messages. The URL - is read from standard input.
+target's settings and its undelivered messages. The URL - is read from standard input. A new URL gets a
+test message or a heartbeat first, and the old one stays if that fails.
 
 With only a name, the command generates a new signing key, and prints it once.`,
 		Example: `  skep notify rotate ops https://hooks.example/T0/B0/new-secret

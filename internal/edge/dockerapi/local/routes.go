@@ -47,7 +47,7 @@ func (a *API) containerRoutes() []httpapi.Route {
 		{Pattern: "GET /containers/{name...}/json", Role: users.Viewer, Scope: httpapi.Filtered, Remote: true, Handler: a.inspectContainer},
 		{Pattern: "GET /containers/{name...}/logs", Role: users.Viewer, Scope: httpapi.Filtered, Remote: true, Handler: a.containerLogs},
 		{Pattern: "GET /containers/{name...}/stats", Role: users.Viewer, Scope: httpapi.Filtered, Remote: true, Handler: a.containerStats},
-		{Pattern: "GET /containers/{name...}/top", Role: users.Viewer, Scope: httpapi.Filtered, Remote: true, Handler: a.containerTop},
+		{Pattern: "GET /containers/{name...}/top", Role: users.Operator, Scope: httpapi.Filtered, Remote: true, Handler: a.containerTop},
 		{
 			Pattern: "GET /containers/{name...}/attach/ws", Role: users.Admin, Scope: httpapi.OwnContainers,
 			Audit: httpapi.AuditSession, Summary: "attached to container", Handler: a.attachWebsocket,
@@ -55,6 +55,10 @@ func (a *API) containerRoutes() []httpapi.Route {
 		{
 			Pattern: "POST /containers/{name...}/attach", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
 			Audit: httpapi.AuditSession, Summary: "attached to container", Handler: a.attachContainer,
+		},
+		{
+			Pattern: "POST /containers/{name...}/command", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
+			Audit: httpapi.AuditSession, Summary: "attached to the one-off command in container", Handler: a.attachCommand,
 		},
 		{
 			Pattern: "POST /containers/{name...}/exec", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,

@@ -117,23 +117,35 @@ func (e *Engine) logEnd(ctx context.Context, c *record) <-chan struct{} {
 	return end
 }
 
-// awaitAttached waits briefly for clients that attached before the start to connect.
+// awaitAttached waits for clients that attached before the start to connect. The limit exceeds that of shim.Dial.
 func (e *Engine) awaitAttached(ctx context.Context, c *record) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
+	_ = e.pollAttaches(ctx, c, time.Millisecond, func(n int) bool { return n == 0 }) // the container starts either way
+}
+
+// AwaitAttach implements runtime.AttachWaiter.
+func (e *Engine) AwaitAttach(ctx context.Context, ref string) error {
+	c, err := e.find(ref)
+	if err != nil {
+		return err
+	}
+	return e.pollAttaches(ctx, c, 10*time.Millisecond, func(n int) bool { return n > 0 })
+}
+
+// pollAttaches waits until isDone accepts the number of clients that have yet to connect to a container.
+func (e *Engine) pollAttaches(ctx context.Context, c *record, every time.Duration, isDone func(int) bool) error {
+	for tick := time.Tick(every); ; {
 		e.mu.Lock()
 		n := c.attaches
 		e.mu.Unlock()
-		if n == 0 {
-			return
+		if isDone(n) {
+			return nil
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
-			return
+			return ctx.Err()
 		}
 	}
 }

@@ -82,9 +82,12 @@ func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	c.starting = true
 	e.mu.Unlock()
 	err := e.startMounted(ctx, c)
+	mounting, isMountError := errors.AsType[*runtime.MountError](err)
+	s := e.view(c)
+	isRetried := isMountError && mounting.Slow && s.ofTask()
 	e.mu.Lock()
 	c.starting = false
-	if err != nil { // release clients that attached before the start, as Docker does
+	if err != nil && !isRetried { // release clients that attached before the start, as Docker does
 		c.Group = ""
 		select {
 		case <-c.ready:

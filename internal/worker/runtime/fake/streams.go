@@ -119,6 +119,24 @@ func (a *attachment) put(l runtime.LogLine) {
 
 func (a *attachment) end() { close(a.ended) }
 
+// AwaitAttach implements runtime.AttachWaiter.
+func (e *Engine) AwaitAttach(ctx context.Context, ref string) error {
+	for tick := time.Tick(10 * time.Millisecond); ; {
+		e.mu.Lock()
+		c, err := e.find(ref)
+		isAttached := err == nil && len(c.attached) > 0
+		e.mu.Unlock()
+		if err != nil || isAttached {
+			return err
+		}
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // Attach implements runtime.Streams. Standard input is not read.
 func (e *Engine) Attach(ctx context.Context, ref string, stdio runtime.Stdio) error {
 	e.mu.Lock()
