@@ -53,7 +53,7 @@ man -w skep-deploy >/dev/null 2>&1 || [ -e /usr/share/man/man1/skep-deploy.1.gz 
 
 step "run a service"
 skep up --cgroup-parent=/skep-packages
-skep deploy --load "$hello/hello.tar" --wait examples/hello/compose.yaml
+skep deploy --load "$hello/hello.tar" examples/hello/compose.yaml
 curl -fsS --retry 20 --retry-delay 1 --retry-connrefused http://127.0.0.1:8080/
 names=$(skep __completeNoDesc scale "" 2>/dev/null) # as the shell's completion asks
 [[ $names == *hello_web=* ]] || fail "the name of the service is not completed: $names"

@@ -8,7 +8,7 @@ export HELLO_PORT=${HELLO_PORT:-8080}
 "$bin/skep" up "$@"
 unset SKEP_HOST DOCKER_HOST
 export DOCKER_CONTEXT=skep # the node that is now up, wherever its socket is
-"$bin/skep" deploy --load "$bin/hello.tar" --wait "$here/compose.yaml"
+"$bin/skep" deploy --load "$bin/hello.tar" "$here/compose.yaml"
 url="http://127.0.0.1:$HELLO_PORT/"
 for _ in $(seq 50); do
 	if answer=$(curl -fsS --max-time 2 "$url" 2>/dev/null); then break; fi

@@ -54,7 +54,7 @@ func TestBindWarning(t *testing.T) {
 	}
 }
 
-func TestReplacedHostDirectoryHidesData(t *testing.T) {
+func TestReplacedHostDirectoryNeedsConsent(t *testing.T) {
 	mounting := func(kind api.Mount_Type, source string) *api.ServiceSpec {
 		return fixture.Spec("db", fixture.WithContainer(func(c *api.ContainerSpec) {
 			c.Mounts = []*api.Mount{{Type: kind, Source: source, Target: "/data"}}
@@ -62,7 +62,7 @@ func TestReplacedHostDirectoryHidesData(t *testing.T) {
 	}
 	for source, want := range map[string]int{"/srv/pg": 1, "/var/run/docker.sock": 0, "/etc/localtime": 0} {
 		got := admission.DataWarnings(mounting(api.Mount_BIND, source), mounting(api.Mount_VOLUME, "data"))
-		if len(warning.Filter(got, warning.Warning.HidesData)) != want {
+		if len(warning.Filter(got, func(w warning.Warning) bool { return w.Target != "" })) != want {
 			t.Errorf("%s: got %v", source, got)
 		}
 	}

@@ -140,7 +140,7 @@ func All() []Label {
 		{workload.RollbackLabel, service, "`stack`, `rerun`", checkRollback},
 		{workload.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
 		{containeropt.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
-		{volumespec.CopiesLabel, []Object{Volume}, "`shared`, `separate`", checkCopies},
+		{volumespec.CopiesLabel, []Object{Volume}, "`shared`, `separate`, `auto`", checkCopies},
 		{netspec.ClosedLabel, network, "`true`, `false`", checkBool},
 		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},

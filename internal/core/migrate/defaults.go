@@ -63,7 +63,7 @@ func guardGitStacks(tx *store.Tx, random io.Reader, limit int) (bool, error) {
 		if err := gitsource.Records().Put(tx, random, stack, r); err != nil {
 			return err
 		}
-		return announce(tx, random, stack, "stack "+stack+" now holds commits that would hide data, rolls back failed ones, "+
+		return announce(tx, random, stack, "stack "+stack+" now holds commits that need consent, rolls back failed ones, "+
 			"and asks before skep deploy replaces one (skep git hold, skep git set)")
 	})
 }

@@ -119,9 +119,9 @@ func Filter(list []Warning, matches func(Warning) bool) []Warning {
 	return slices.DeleteFunc(slices.Clone(list), func(w Warning) bool { return !matches(w) })
 }
 
-// HidesData reports whether a deployment changes nothing unless a user accepts the warning. This is the only rule for
+// NeedsConsent reports whether a deployment changes nothing unless a user accepts the warning. This is the only rule for
 // that: on a terminal, in a script, in git and in the web UI.
-func (w Warning) HidesData() bool {
+func (w Warning) NeedsConsent() bool {
 	always := []Code{VolumeBecomesCopy, VariableDefault, SeveralWriters, InputsDiffer, DataDiscarded, VariableReplaced}
 	return w.Protected || slices.Contains(always, w.Code)
 }

@@ -40,14 +40,14 @@ func (p *Deployment) addWarning(w warning.Warning) {
 		return
 	}
 	p.warned = append(p.warned, w)
-	if !w.HidesData() || p.o.DryRun {
+	if !w.NeedsConsent() || p.o.DryRun {
 		_, _ = fmt.Fprintln(p.o.Err, w.Text) // a write error must not stop the deployment
 	}
 }
 
 // checkConsent prints the warnings that need consent, and fails with ErrNeedsConsent unless they get it.
 func (p *Deployment) checkConsent() error {
-	list := warning.Filter(p.warned, warning.Warning.HidesData)
+	list := warning.Filter(p.warned, warning.Warning.NeedsConsent)
 	if len(list) == 0 || p.o.DryRun {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (j *job) apply(ctx context.Context) error {
 	}
 	a.Ended, a.Error, status.Synced = true, o.Error, max(status.GetSynced(), r.GetApplySync())
 	if o.Reason == deployments.NeedsConsent {
-		a.Error = fmt.Sprintf("these variables would hide data, so nothing was changed: correct them, or run `skep git sync %s` and "+
+		a.Error = fmt.Sprintf("these variables need consent, so nothing was changed: correct them, or run `skep git sync %s` and "+
 			"accept the commit", stack)
 	}
 	// In any other state, the variables identify what a user has seen of the last attempt.

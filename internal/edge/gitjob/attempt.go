@@ -118,7 +118,7 @@ func (j *job) unfinishedWarnings(f fetched) []warning.Warning {
 	if !isRetry && !hasInherited && state != skepv1.GitStatus_DEPLOYING {
 		return nil
 	}
-	return warning.Filter(gitsource.Warnings(j.status), warning.Warning.HidesData)
+	return warning.Filter(gitsource.Warnings(j.status), warning.Warning.NeedsConsent)
 }
 
 // noteAttempt records the start of an attempt. A commit that waits or is held keeps that state until the leader has its
@@ -160,7 +160,7 @@ func (j *job) conclude() {
 		return
 	case skepv1.GitStatus_HELD:
 		status.Attempts = 0
-		if causes := warning.Filter(a.outcome.WarningDetails, warning.Warning.HidesData); len(causes) > 0 {
+		if causes := warning.Filter(a.outcome.WarningDetails, warning.Warning.NeedsConsent); len(causes) > 0 {
 			status.Error = causes[0].Message()
 		}
 	case skepv1.GitStatus_FAILED:

@@ -35,7 +35,7 @@ const (
 type deployRequest struct {
 	source  *skepv1.GitSource
 	fetched fetched
-	// accept lets it hide data. With force, it waits neither for an image nor for a migration.
+	// accept gives it consent. With force, it waits neither for an image nor for a migration.
 	accept, force, onlyPlans, skipBackup bool
 	// summaryID names its summary.
 	summaryID string

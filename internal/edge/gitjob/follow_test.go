@@ -116,7 +116,7 @@ func (w *world) deploy(ctx context.Context, r deployRequest) outcome {
 	case r.fetched.Refused != "":
 		return refusal(r.fetched.Refused)
 	case r.onlyPlans, !result.Changed:
-	case !r.accept && slices.ContainsFunc(result.WarningDetails, warning.Warning.HidesData):
+	case !r.accept && slices.ContainsFunc(result.WarningDetails, warning.Warning.NeedsConsent):
 		result.Changed, result.Error, result.Reason = false, "no consent", deployments.NeedsConsent
 	default:
 		if r.submitted != nil {

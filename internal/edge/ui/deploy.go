@@ -144,7 +144,7 @@ func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []
 	for _, c := range answer.GetConsents() {
 		texts = append(texts, capitalized(c.GetText()))
 	}
-	for _, w := range warning.Filter(ofFiles, warning.Warning.HidesData) {
+	for _, w := range warning.Filter(ofFiles, warning.Warning.NeedsConsent) {
 		texts = append(texts, capitalized(w.Message()))
 	}
 	if len(texts) == 0 || p.Apply == nil {

@@ -259,7 +259,7 @@ func outcomeTitle(state deployments.State) string {
 	titles := map[deployments.State]string{
 		deployments.BuildFailed: "The build failed" + unchanged,
 		deployments.Refused:     "The deployment was refused" + unchanged,
-		deployments.Held:        "The commit is held, because it would hide data",
+		deployments.Held:        "The commit is held, because it needs consent",
 		deployments.Waiting:     "The commit is waiting, and is tried again",
 		deployments.Failed:      "The deployment failed",
 		deployments.RolledBack:  "The deployment failed, and services were rolled back",

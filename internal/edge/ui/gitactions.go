@@ -107,7 +107,7 @@ func planAccept(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 			warnings = append(warnings, capitalized(w.Message()))
 		}
 	}
-	p.Notes = []cell{{strong(gitsource.Message(commit)), text(" is held, because it would hide data.")}}
+	p.Notes = []cell{{strong(gitsource.Message(commit)), text(" is held, because it needs consent.")}}
 	p.Warning, p.Verb = strings.Join(warnings, "\n\n"), "Accept and deploy"
 	p.Lines = []planfmt.Line{{Text: "deploy commit " + gitsource.ShortID(commit) + " despite the warning"}}
 	p.Command = "skep git sync --accept " + stack + " --commit " + gitsource.ShortID(commit)

@@ -95,7 +95,7 @@ func TestConsentForImagesAndFiles(t *testing.T) {
 			}
 			step := planOfDatabase(t, plans, c.spec, c.built)
 			var got warning.Code
-			for _, w := range warning.Filter(warning.OfStep(step), warning.Warning.HidesData) {
+			for _, w := range warning.Filter(warning.OfStep(step), warning.Warning.NeedsConsent) {
 				got += w.Code
 			}
 			if got != c.want || step.GetRefusal() != "" {

@@ -41,7 +41,7 @@ func (t *stackTrial) hasProtectedData(spec *api.ServiceSpec, m *api.Mount) bool 
 // consents returns the changes that need consent.
 func (t *stackTrial) consents() (list []*skepv1.RequiredConsent) {
 	for _, step := range t.steps {
-		for _, w := range warning.Filter(warning.OfStep(step), warning.Warning.HidesData) {
+		for _, w := range warning.Filter(warning.OfStep(step), warning.Warning.NeedsConsent) {
 			list = append(list, &skepv1.RequiredConsent{Service: step.GetName(), Text: w.Message()})
 		}
 	}

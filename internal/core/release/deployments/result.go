@@ -25,7 +25,7 @@ type Result struct {
 	Reason Reason `json:"reason,omitempty"`
 	// Transient is set if the cause was the connection to the swarm, and not a verdict.
 	Transient bool `json:"transient,omitempty"`
-	// Rollouts are those that --wait has followed, and Services the IDs of the services, by their keys in the files.
+	// Rollouts are those that the command has awaited, and Services the IDs of the services, by their keys in the files.
 	Rollouts map[string]json.RawMessage `json:"rollouts,omitempty"`
 	Services map[string]string          `json:"services"`
 	Stack    string                     `json:"stack"`

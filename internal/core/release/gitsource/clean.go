@@ -56,7 +56,7 @@ func cleanGrants(list []*skepv1.StackGrant) []*skepv1.StackGrant {
 
 func rank(w warning.Warning) int {
 	switch {
-	case w.HidesData():
+	case w.NeedsConsent():
 		return 0
 	case w.Code == warning.FilesSkipped, w.Code == warning.SecondWriter:
 		return 1

@@ -47,5 +47,5 @@ func AcceptAdvice(stack string, status *skepv1.GitStatus) string {
 
 // HoldAdvice says how to opt in to holding.
 func HoldAdvice(stack string) string {
-	return "`skep git hold " + stack + "` holds commits that would hide data until you accept them"
+	return "`skep git hold " + stack + "` holds commits that need consent until you accept them"
 }

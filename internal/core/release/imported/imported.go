@@ -23,7 +23,7 @@ func Records() store.Collection[*skepv1.ImportedProject] {
 // DeployCommand returns the command that deploys a project as its record describes it. It omits the project's .env, which
 // is read anyway: as a flag, that file would override the stored variables.
 func DeployCommand(p *skepv1.ImportedProject) string {
-	words := []string{"skep", "deploy", "--name", p.GetStack(), "--wait"}
+	words := []string{"skep", "deploy", "--name", p.GetStack()}
 	if files := EnvFiles(p); !slices.Equal(files, []string{".env"}) {
 		for _, file := range files {
 			words = append(words, "--env-file", Locate(p, file))

@@ -157,7 +157,7 @@ func (e *evaluation) commitWarningsText(r *skepv1.GitRecord) string {
 	if e.RevealsAdvice {
 		variables.Reveal(e.State, stack, &text)
 	}
-	if list[0].HidesData() && !r.GetHold() {
+	if list[0].NeedsConsent() && !r.GetHold() {
 		text += ". " + gitsource.HoldAdvice(stack)
 	}
 	return text

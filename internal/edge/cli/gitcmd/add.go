@@ -41,7 +41,7 @@ unless it is public. No command shows the private key or the token again.
 
 The command prints the plan of the commit first. On a terminal, it asks before it grants the host paths,
 networks and volumes that the plan lists, and before the default of a variable replaces another value. If
-you decline, the stack stays paused. A commit that would hide data is held, also with --yes, until
+you decline, the stack stays paused. A commit that needs consent is held, also with --yes, until
 skep git sync --accept.
 
 A new connection rolls back the stateless services of a failed commit, and asks before a deployment by

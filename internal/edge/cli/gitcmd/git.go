@@ -17,13 +17,13 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 	c := &cobra.Command{
 		Use:   "git",
 		Short: "Deploy stacks from git branches",
-		Long: `Connect a stack to a branch, and every push to it is deployed, as by skep deploy --wait --copy-files. A job
+		Long: `Connect a stack to a branch, and every push to it is deployed, as by skep deploy --copy-files. A job
 in the swarm checks the branch every minute, with the rights of an operator of that stack. So every user who
 can push to the branch has these rights too.
 
 skep deployments shows the result and the log of each commit. If its rollout fails, its stateless services
 are rolled back, and it is not tried again. A manual rollback lasts until the next commit.
-A commit that would hide data is held until an operator accepts it.`,
+A commit that needs consent is held until an operator accepts it.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
   skep git ls
   skep git sync shop`,

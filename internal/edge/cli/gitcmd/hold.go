@@ -25,7 +25,7 @@ That is the default. Otherwise, such a commit is deployed with a warning.`,
 				req.Hold, effect = skepv1.ControlGitRequest_HOLD_OFF, "deploys"
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ControlGit, req), func(*skepv1.GitInfo) error {
-				a.Infof("stack %s %s commits that would hide data", given[0], effect)
+				a.Infof("stack %s %s commits that need consent", given[0], effect)
 				return nil
 			})
 		},

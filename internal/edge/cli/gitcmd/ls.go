@@ -54,7 +54,7 @@ func stateOf(info *skepv1.GitInfo) string {
 
 func holdOf(info *skepv1.GitInfo) string {
 	if info.GetHold() {
-		return "commits that would hide data"
+		return "commits that need consent"
 	}
 	return "nothing: " + gitsource.HoldAdvice(info.GetSource().GetStack())
 }

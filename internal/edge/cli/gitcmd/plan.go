@@ -43,8 +43,8 @@ func printPlan(a *cmdutil.App, info *skepv1.GitInfo) {
 	}
 	list := warning.FromProto(plan.GetWarnings())
 	a.Infof("plan for %s:\n%s", gitsource.Message(plan.GetCommit()), strings.TrimSpace(plan.GetText()+"\n"+warning.Lines(list)))
-	if info.GetHold() && slices.ContainsFunc(list, warning.Warning.HidesData) {
-		a.Infof("this commit would hide data, so it is held until you accept it")
+	if info.GetHold() && slices.ContainsFunc(list, warning.Warning.NeedsConsent) {
+		a.Infof("this commit needs consent, so it is held until you accept it")
 	}
 	if missing := missingGrants(info); len(missing) > 0 {
 		a.Infof("the stack needs:")

@@ -30,7 +30,7 @@ changed, or with --force. Both end a manual rollback, which skep env apply does 
 A newer commit replaces a deployment that only waits. It first waits for its images, and for the end of the
 stack's running jobs and migrations. --force skips these waits, and so may interrupt a migration.
 
-A commit that would hide data is held. Read its warnings, and then deploy it with --accept, which covers only
+A commit that needs consent is held. Read its warnings, and then deploy it with --accept, which covers only
 the commit that is held at that moment. With --commit, the command fails if that is another one.
 
 --plan shows what the newest commit would change, and which grants it needs. The regular checks continue, so
@@ -74,7 +74,7 @@ Interrupting the command does not stop the deployment.`,
 	}
 	c.Flags().BoolVar(&force, "force", false, "deploy the newest commit even if it has been deployed, or a migration is running")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the result")
-	c.Flags().BoolVar(&accept, "accept", false, "deploy the commit that is held because it would hide data")
+	c.Flags().BoolVar(&accept, "accept", false, "deploy the commit that is held because it needs consent")
 	c.Flags().StringVar(&commit, "commit", "", "with --accept: the ID of the commit whose warnings you have read")
 	c.Flags().BoolVar(&plan, "plan", false, "show what the newest commit would change, and request no deployment")
 	c.Flags().BoolVar(&skipBackup, "skip-backup", false, "make no backup for the label skep.backup.before-deploy")
@@ -102,7 +102,7 @@ func printOutput(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) {
 	if !info.GetRollsBack() && status.GetState() == skepv1.GitStatus_FAILED && log.hasChangedServices() {
 		a.Infof("note: %s", gitsource.RollbackAdvice(info.GetSource().GetStack()))
 	}
-	if !info.GetHold() && slices.ContainsFunc(gitsource.Warnings(status), warning.Warning.HidesData) {
+	if !info.GetHold() && slices.ContainsFunc(gitsource.Warnings(status), warning.Warning.NeedsConsent) {
 		a.Infof("note: %s", gitsource.HoldAdvice(info.GetSource().GetStack()))
 	}
 	if replaced := status.GetReplaced(); replaced != nil {
@@ -121,7 +121,7 @@ func conclude(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) error {
 	case status.GetFetchError() != "":
 		failure = fmt.Errorf("stack %s cannot read its branch: %s", stack, status.GetFetchError())
 	case status.GetState() == skepv1.GitStatus_HELD:
-		failure = fmt.Errorf("commit %s of stack %s is held, because it would hide data. %s",
+		failure = fmt.Errorf("commit %s of stack %s is held, because it needs consent. %s",
 			commit, stack, gitsource.AcceptAdvice(stack, status))
 	case status.GetState() == skepv1.GitStatus_WAITING:
 		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, log.shorten(status.GetError()))

@@ -66,7 +66,7 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 	}
 	if commit := r.o.record.Commit; commit != nil && state == deployments.Held { // the error advises a flag of this command
 		advice := gitsource.AcceptAdvice(result.Stack, &skepv1.GitStatus{Attempted: commit})
-		reason = "the commit would hide data, so nothing was changed. " + advice
+		reason = "the commit needs consent, so nothing was changed. " + advice
 	}
 	if r.o.Checkout != "" {
 		reason, r.output = strings.ReplaceAll(reason, r.o.Checkout+"/", ""), r.recorder.LastLines(gitsource.MaxOutput)
