@@ -816,6 +816,8 @@ type SlotSelector struct {
 	Slot *uint64 `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	// For AssignVolumes and ReleaseVolumes: proceed although a standby is the last reachable copy of the data. It is kept.
 	IgnoreStandby bool `protobuf:"varint,3,opt,name=ignore_standby,json=ignoreStandby,proto3" json:"ignore_standby,omitempty"`
+	// For DismissVolumes: let each new image delete the files in the service's anonymous volumes, and dismiss nothing else.
+	Fresh         bool `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -867,6 +869,13 @@ func (x *SlotSelector) GetSlot() uint64 {
 func (x *SlotSelector) GetIgnoreStandby() bool {
 	if x != nil {
 		return x.IgnoreStandby
+	}
+	return false
+}
+
+func (x *SlotSelector) GetFresh() bool {
+	if x != nil {
+		return x.Fresh
 	}
 	return false
 }
@@ -1342,11 +1351,12 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x1c\n" +
 	"\tprotected\x18\x04 \x01(\bR\tprotected\x127\n" +
 	"\x18waits_after_node_removal\x18\x05 \x01(\bR\x15waitsAfterNodeRemoval\x12\x16\n" +
-	"\x06former\x18\x06 \x01(\bR\x06former\"q\n" +
+	"\x06former\x18\x06 \x01(\bR\x06former\"\x87\x01\n" +
 	"\fSlotSelector\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
 	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01\x12%\n" +
-	"\x0eignore_standby\x18\x03 \x01(\bR\rignoreStandbyB\a\n" +
+	"\x0eignore_standby\x18\x03 \x01(\bR\rignoreStandby\x12\x14\n" +
+	"\x05fresh\x18\x04 \x01(\bR\x05freshB\a\n" +
 	"\x05_slot\"]\n" +
 	"\x14AssignVolumesRequest\x121\n" +
 	"\bselector\x18\x01 \x01(\v2\x15.skep.v1.SlotSelectorR\bselector\x12\x12\n" +

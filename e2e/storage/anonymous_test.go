@@ -66,7 +66,7 @@ services:
 	p.WantFiles(t, "app", "notev3", "/notes/a", "/code/version")
 
 	t.Log("after a dismissal, only a new image starts fresh")
-	p.Must(t, "", "volume dismiss shop_app", "/notes")
+	p.Must(t, "", "volume dismiss --fresh shop_app", "/notes")
 	p.Must(t, "", harness.DeployAndWait, "unchanged service shop_app")
 	write(4, "stop-first")
 	p.Must(t, "", harness.DeployAndWait, "starts without them")

@@ -102,6 +102,10 @@ func (t *stackTrial) judgeNewImage(change serviceChange, next *api.Mount, v *ske
 	switch {
 	case !change.hasNewImage():
 		return nil
+	case volumespec.StartsFresh(next) && v.GetExample() != "":
+		text := fmt.Sprintf("%s, which were dismissed, so its new image deletes them. They include a database: to keep it, declare "+
+			"a volume with the name %s in the file, and mount it there", anonymous.Describe(name, v), next.GetSource())
+		return []warning.Warning{{Code: warning.DataDiscarded, Text: text, Target: v.GetPath(), Protected: true}}
 	case volumespec.StartsFresh(next):
 		return warning.List(warning.Note, "note: "+anonymous.Describe(name, v)+", which were dismissed, so its new image starts without them")
 	case t.rollback || isAnswered || hostpath.IsTemporary(v.GetPath()) || !change.mayBeAnotherProgram():
@@ -110,7 +114,7 @@ func (t *stackTrial) judgeNewImage(change serviceChange, next *api.Mount, v *ske
 	text := anonymous.Describe(name, v) + ", and its new image would run on them. If they are data, accept this once, and all later " +
 		"images get them too"
 	if v.GetExample() == "" {
-		text += ". If they are a copy of the former image's code, run `skep volume dismiss " + name + "`, and each new image starts fresh"
+		text += ". If they are a copy of the former image's code, run `skep volume dismiss --fresh " + name + "`, and each new image starts fresh"
 	}
 	return []warning.Warning{{Code: warning.ImageOnFiles, Text: text, Target: v.GetPath(), Protected: true}}
 }

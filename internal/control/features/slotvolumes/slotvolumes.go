@@ -91,6 +91,9 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 
 // DismissVolumes implements skepv1.VolumesServer.
 func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
+	if req.GetFresh() {
+		return o.startFresh(ctx, req)
+	}
 	resp, err := respond(o.change(ctx, func(c volumeops.Command) (volumeops.Result, error) { return c.Dismiss(req) }))
 	resp, err = o.dismissAnonymous(ctx, req, resp, err)
 	return o.dismissRerun(ctx, req, resp, err)

@@ -46,7 +46,7 @@ func (e *evaluation) anonymousFiles() (list []*skepv1.Problem) {
 				continue
 			}
 			if v.GetPath() != anonymous.Layer && anonymous.Keeps(s.record.GetSpec()) {
-				advice = "To keep the files, deploy its stack again, once all nodes run this version of Skep"
+				advice, p.Command = "To keep the files, deploy its stack again, once all nodes run this version of Skep", ""
 			}
 			p.Text = text + ". " + advice
 			list = append(list, p)

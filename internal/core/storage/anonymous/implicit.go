@@ -60,15 +60,12 @@ func Name(s *store.Snapshot, old, spec *api.ServiceSpec, declared []string) {
 func nodesPassOn(s *store.Snapshot) bool {
 	for n := range s.Whole().Nodes() {
 		mayRunTasks := n.GetStatus().GetState() != api.NodeStatus_DOWN && n.GetDescription() != nil
-		if mayRunTasks && feature.LevelOf(n.GetDescription()) < passOnLevel {
+		if mayRunTasks && !feature.KeepsImplicitVolumes(n.GetDescription()) {
 			return false
 		}
 	}
 	return true
 }
-
-// passOnLevel is the level of the first nodes that know implicit volumes.
-const passOnLevel feature.Level = 23
 
 // indexAt returns the index of the mount at a path, or -1.
 func indexAt(c *api.ContainerSpec, target string) int {

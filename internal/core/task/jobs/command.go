@@ -53,10 +53,7 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 		c.Command, c.Args = req.GetCommand(), nil
 	}
 	for _, m := range c.GetMounts() {
-		if volumespec.IsImplicit(m) { // a command gets its own, as under Compose
-			m.Source = ""
-			delete(m.GetVolumeOptions().GetLabels(), volumespec.ImplicitLabel)
-		}
+		delete(m.GetVolumeOptions().GetLabels(), volumespec.ImplicitLabel) // a command uses the replica's files, and never renews them
 	}
 	if err := overrideVariables(c, req.GetEnv()); err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	}
 	all = append(all, options(t)...)
 	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t), gitImage(t), projectVolumes(t))
-	all = append(all, s.keptImage(t), interactiveCommand(t))
+	all = append(all, s.keptImage(t), interactiveCommand(t), implicitVolumes(t))
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)
 	all = append(all, s.policies(t), boundPorts(t), s.grantedPaths(t))

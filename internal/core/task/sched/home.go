@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -284,4 +285,13 @@ func (s *State) pipeline(t *api.Task) pipeline {
 		return append(p, h.avoidance())
 	}
 	return p
+}
+
+// implicitVolumes rejects the nodes that would never renew the files of an implicit volume.
+func implicitVolumes(t *api.Task) filter {
+	if !volumespec.HasImplicit(t.GetSpec()) {
+		return filter{}
+	}
+	why := plural("anonymous volumes that are kept need Skep " + feature.NewestVersion + ", which is missing on %s")
+	return filter{"ImplicitVolumes", why, func(n *node) bool { return feature.KeepsImplicitVolumes(n.GetDescription()) }}
 }

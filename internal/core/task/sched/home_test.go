@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -48,8 +49,12 @@ func TestReasonOfHold(t *testing.T) {
 
 // TestImplicitVolumeOutlastsReboot has a slot whose last task, without any mount, has run on a node that is down.
 func TestImplicitVolumeOutlastsReboot(t *testing.T) {
+	node := func(id, level string, state api.NodeStatus_State) *api.Node {
+		engine := &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: level}}
+		return &api.Node{Id: id, Status: &api.NodeStatus{State: state}, Description: &api.NodeDescription{Engine: engine}}
+	}
 	nodes := []*api.Node{
-		{Id: "home", Status: &api.NodeStatus{State: api.NodeStatus_DOWN}}, {Id: "other", Status: &api.NodeStatus{State: api.NodeStatus_READY}},
+		node("home", "23", api.NodeStatus_DOWN), node("older", "22", api.NodeStatus_READY), node("other", "23", api.NodeStatus_READY),
 	}
 	service := &api.Annotations{Name: "shop_db", Labels: map[string]string{stackname.Label: "shop"}}
 	last := &api.Task{

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -196,16 +197,25 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 		}
 		defer restore()
 	}
+	unread := make(chan error, 1)
 	if o.AttachStdin {
 		go func() { // ends with the input or with this process
-			_, _ = io.Copy(stream.Conn, a.In) // a read error is treated as end of input
-			_ = stream.CloseWrite()           // the command may have ended first
+			_, err := io.Copy(struct{ io.Writer }{stream.Conn}, struct{ io.Reader }{a.In})
+			if _, isOfFile := errors.AsType[*fs.PathError](err); isOfFile { // a write fails if the command has ended first
+				unread <- err
+			}
+			_ = stream.CloseWrite() // the command may have ended first
 		}()
 	}
 	if o.TTY {
 		_, err = io.Copy(cmdutil.Raw(a.Out), stream.Reader)
 	} else {
 		_, err = stdcopy.StdCopy(cmdutil.Raw(a.Out), cmdutil.Raw(a.Err), stream.Reader)
+	}
+	select {
+	case err := <-unread:
+		return fmt.Errorf("%s has run with incomplete input: %w", o.Cmd[0], err)
+	default:
 	}
 	unfinished := "the output may be incomplete, and " + o.Cmd[0] + " may still run in its container: check that before you run it again"
 	if err = cmp.Or(ctx.Err(), err); err != nil {

@@ -26,7 +26,7 @@ type taskLog struct {
 // finishLogs prints the remaining lines of a run that has ended, and returns why its output is incomplete. The limits of a
 // log matter only to a program that reads it.
 func (w *runWatch) finishLogs(ctx context.Context, run *skepv1.JobRun) error {
-	isProgramOutput := terminalOf(cmdutil.Raw(w.app.Out)) == nil && !w.app.JSON
+	isProgramOutput := terminalOf(cmdutil.Raw(w.app.Out)) == nil
 	var failures []error
 	for _, id := range startedTasks(run) {
 		log := w.logs[id]

@@ -145,7 +145,12 @@ All tasks of a shared volume are released together. For a removed service, it de
 }
 
 func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
-	return slotsCommand(a, (*skepclient.Client).DismissVolumes, &cobra.Command{
+	var fresh bool
+	dismiss := func(api *skepclient.Client, ctx context.Context, selector *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
+		selector.Fresh = fresh
+		return api.DismissVolumes(ctx, selector)
+	}
+	c := slotsCommand(a, dismiss, &cobra.Command{
 		Use:   "dismiss SERVICE[.SLOT]",
 		Short: "Stop reporting copies that replicas have left behind",
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
@@ -154,9 +159,11 @@ on its node, and skep volume ls lists it as unused.
 Status also stops reporting that a replica has started on a new volume, and that the backups of the service
 have ended.
 
-For a whole service, it declares the files disposable that its tasks have written outside your named volumes.
-Neither status nor deployments mention those that end with a task. If there is nothing else to dismiss, each
-new image also DELETES the files in the service's anonymous volumes, unless they include a database now.
+For a whole service, it declares the files disposable that end with its tasks. Neither status nor deployments
+mention them again.
+
+With --fresh, it does only this: each new image DELETES the files in the service's anonymous volumes, unless
+they include a database. Use it if they are a copy of the image's code.
 
 For a migration whose data a restore has replaced, it dismisses the problem, and the next deployment does
 not run the migration again.`,
@@ -169,6 +176,8 @@ not run the migration again.`,
 			a.Infof("%s: its volumes are accepted as they are.", volumes.SlotName(record))
 		}
 	})
+	c.Flags().BoolVar(&fresh, "fresh", false, "let each new image delete the files in the anonymous volumes")
+	return c
 }
 
 // slotsMethod is a client method that changes a selection of slots.

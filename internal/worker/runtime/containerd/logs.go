@@ -31,11 +31,13 @@ func (e *Engine) streams(s *saved, group string) (shim.Spec, error) {
 	if err != nil {
 		return shim.Spec{}, err
 	}
+	// A one-off command must not take a crash of the daemon for the end of its input.
+	_, isTask := s.Config.Labels[model.TaskLabel]
 	out := shim.Spec{
 		MaxSize: cfg.MaxSize, MaxFiles: cfg.MaxFiles, Compress: cfg.Compress, Buffer: cfg.Buffer, ExitPath: e.exitPath(s.ID),
 		Socket: e.groups.socket(group),
 		// Leaving a terminal is not the end of its input: detach keys must not end a shell.
-		Stdin: s.Config.OpenStdin, StdinOnce: s.Config.StdinOnce && !s.Config.Tty,
+		Stdin: s.Config.OpenStdin, StdinOnce: s.Config.StdinOnce && !s.Config.Tty && !isTask,
 	}
 	if s.Host.LogConfig.Type == "none" {
 		return out, nil
