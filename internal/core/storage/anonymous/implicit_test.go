@@ -2,10 +2,12 @@ package anonymous_test
 
 import (
 	"crypto/rand"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -31,9 +33,23 @@ func sources(spec *api.ServiceSpec) string {
 	return strings.Join(list, " ")
 }
 
+func withoutNodes(t *testing.T) replica.State {
+	t.Helper()
+	_, _, state := fixture.Teams(t)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) (err error) {
+		for n := range tx.Base().Nodes() {
+			err = errors.Join(err, tx.Remove(model.Nodes, n.GetId()))
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return state
+}
+
 func TestName(t *testing.T) {
 	const data = "shop_db.var-data.{{.Task.Slot}}:/var/data"
-	_, _, state := fixture.Teams(t)
+	state := withoutNodes(t)
 	startsFirst := func(s *api.ServiceSpec) { s.Update = &api.UpdateConfig{Order: api.UpdateConfig_START_FIRST} }
 	global := func(s *api.ServiceSpec) { s.Mode = &api.ServiceSpec_Global{Global: new(api.GlobalService)} }
 	job := func(s *api.ServiceSpec) {
@@ -74,7 +90,7 @@ func TestName(t *testing.T) {
 }
 
 func TestOlderNodePostponesNames(t *testing.T) {
-	_, _, state := fixture.Teams(t)
+	state := withoutNodes(t)
 	named, again, first := deployed(), deployed(), deployed()
 	anonymous.Name(state.View(), nil, named, []string{"/data"})
 	s, err := state.Update(t.Context(), func(tx *store.Tx) error {
@@ -91,7 +107,7 @@ func TestOlderNodePostponesNames(t *testing.T) {
 }
 
 func TestDismissalWaitsForNewImage(t *testing.T) {
-	_, _, state := fixture.Teams(t)
+	state := withoutNodes(t)
 	old, same, next := deployed(), deployed(), deployed(fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "db:2" }))
 	anonymous.Name(state.View(), nil, old, []string{"/data"})
 	s, err := state.Update(t.Context(), func(tx *store.Tx) error { return anonymous.Dismiss(tx, rand.Reader, "shop_db", []string{"/data"}) })
@@ -107,7 +123,7 @@ func TestDismissalWaitsForNewImage(t *testing.T) {
 }
 
 func TestRollbackKeepsImplicitVolumes(t *testing.T) {
-	_, _, state := fixture.Teams(t)
+	state := withoutNodes(t)
 	earlier := deployed(mounting(&api.Mount{Type: api.Mount_VOLUME, Target: "/x"}))
 	current := model.Clone(earlier)
 	anonymous.Name(state.View(), earlier, current, []string{"/data"})
