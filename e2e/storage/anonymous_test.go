@@ -142,3 +142,27 @@ END`, images))
 	})
 	s.want(t, "RELEASE=2 "+deploy, "unchanged service shop_db")
 }
+
+// TestAnonymousVolumeFailsOver has a replica on each node, and gives one node up.
+func TestAnonymousVolumeFailsOver(t *testing.T) {
+	s := newLostSwarm(t, 1)
+	s.LoadImages(t)
+	s.Sh(t, `cat >compose.yaml <<END
+name: shop
+services:
+  cache: {image: `+testimage.V1+`, volumes: [/data], deploy: {replicas: 2}}
+  agent: {image: `+testimage.V1+`, volumes: [/state], deploy: {mode: global}}
+END
+		skep deploy --resolve-image never
+		for slot in 1 2; do skep exec shop_cache.$slot sh -c "printf slot$slot >/data/a" </dev/null; done
+		skep run shop_cache sh -c 'test ! -e /data/a' </dev/null; skep status --check`)
+	s.want(t, "skep volume ls", `^shop_cache.data.1 .* home `, `^shop_cache.data.2 .* home `, `^shop_cache.data.. +w1 `)
+
+	s.Dev(t, "kill", "w1", "--containers")
+	s.eventually(t, "docker service ps --no-trunc shop_cache | grep 'ten minutes to return'")
+	s.Sh(t, "docker node update --availability drain w1")
+	s.eventually(t, `test "$(docker ps -q -f name=shop_cache | wc -l)" = 2`)
+	s.eventually(t, "{ skep status || true; } | grep 'shop_cache.data.*w1'")
+	s.want(t, "skep volume dismiss shop_cache", "on node w1")
+	s.want(t, "skep volume ls", `^shop_cache.data.. +w1 +unused`)
+}

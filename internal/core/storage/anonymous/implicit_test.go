@@ -33,7 +33,7 @@ func sources(spec *api.ServiceSpec) string {
 	return strings.Join(list, " ")
 }
 
-func withoutNodes(t *testing.T) replica.State {
+func withoutNodes(t *testing.T) *replica.Memory {
 	t.Helper()
 	_, _, state := fixture.Teams(t)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) (err error) {
