@@ -155,7 +155,7 @@ services:
 END
 		skep deploy --resolve-image never
 		for slot in 1 2; do skep exec shop_cache.$slot sh -c "printf slot$slot >/data/a" </dev/null; done
-		skep run --no-entrypoint shop_cache -- sh -c 'test ! -e /data/a' </dev/null; skep status --check`)
+		skep run --no-entrypoint shop_cache -- cat /data/a </dev/null | grep slot; skep status --check`)
 	s.want(t, "skep volume ls", `^shop_cache.data.1 .* home `, `^shop_cache.data.2 .* home `, `^shop_cache.data.. +w1 `)
 
 	s.Dev(t, "kill", "w1", "--containers")
