@@ -36,8 +36,9 @@ func jobStreams(t *testing.T, p *harness.Project) {
 	shell := shellOn(t, p, "m2")
 	shell.Run(t, runFunctions+`
 		if web -- 'cat >/data/dropped' <dump || skep exec shop_web cat <dump; then exit 1; fi
-		script -qec "stty rows 31 cols 97; skep run -it --no-entrypoint shop_web -- sh -c 'stty size; read line; echo got \$line'" /dev/null \
-			< <(echo keys; sleep 20 2>/dev/null)`, "add -i", "31 97", "got keys")
+		mkfifo keyboard; exec 3<>keyboard; echo keys >&3
+		script -qec "stty rows 31 cols 97
+			skep run -it --no-entrypoint shop_web -- sh -c 'stty size; read line; echo got \$line'" /dev/null <keyboard`, "add -i", "31 97", "got keys")
 
 	t.Log("A command is killed instead of taking a lost client for the end of its input.")
 	shell.Run(t, runFunctions+`
@@ -47,7 +48,7 @@ func jobStreams(t *testing.T, p *harness.Project) {
 		if wait $!; then exit 1; fi
 		job=$(grep -o 'shop_web-run-[a-z0-9]*' errors | head -1)
 		within sh -c "skep runs $job | grep 'exit (137)'"
-		skep runs $job 1; skep exec shop_web test ! -e /data/committed`, "ready")
+		skep runs $job 1; skep exec shop_web sh -c '[ ! -e /data/committed ]'`, "ready")
 }
 
 // leaveStopsTasks checks that a task gets its stop signal when its node leaves the swarm.
@@ -55,7 +56,7 @@ func leaveStopsTasks(t *testing.T, p *harness.Project) {
 	shellOn(t, p, "m3").Run(t, runFunctions+`
 		docker service create -d --no-resolve-image --name flush --constraint node.id==$(docker info -f '{{.Swarm.NodeID}}') \
 			--mount source=flushed,target=/v --entrypoint sh `+testimage.V1+` -c 'trap "echo all >/v/rows; exit" TERM; touch /v/up; sleep 999 & wait'
-		within skep exec flush test -e /v/up
+		within skep exec flush ls /v/up
 		skep nodes leave --force --yes
 		docker run --rm --network none -v flushed:/v --entrypoint cat `+testimage.V1+` /v/rows | grep -x all`)
 }
