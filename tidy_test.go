@@ -112,7 +112,7 @@ func imports(f file) []string {
 
 // TestImports holds the import table.
 func TestImports(t *testing.T) {
-	importNoLayer := []string{"edge/dockerapi/convert", "core/stackname", "core/reason"}
+	importNoLayer := []string{"edge/dockerapi/convert", "core/stackname", "core/reason", "core/storage/hostpath"}
 	for _, f := range parse(t) {
 		if f.test {
 			continue

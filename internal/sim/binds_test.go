@@ -68,6 +68,12 @@ func (w *world) staysClear() {
 	w.await("nothing is wrong", time.Minute, w.allClear)
 }
 
+// unprotect turns the default protection off, which would keep the services of a directory together.
+func (w *world) unprotect() {
+	w.t.Helper()
+	w.check(w.any("POST", "/skep/v1/volumes/protection", map[string]bool{"on": false}, nil))
+}
+
 func TestBindSharersArePlacedTogether(t *testing.T) {
 	dir := t.TempDir()
 	inWorld(t, 161, 3, func(w *world) {
@@ -115,6 +121,7 @@ func TestBindDataLeftBehind(t *testing.T) {
 		dir := t.TempDir()
 		inWorld(t, 163, 2, func(w *world) {
 			w.initSwarm(1)
+			w.unprotect()
 			home, shared := w.machines[1], binding("shared", dir)
 			shared.Labels[volumespec.StayLabel] = "false"
 			id := w.createOn(home, binding("db", dir))
@@ -147,6 +154,7 @@ func TestBindSharersAreSplit(t *testing.T) {
 			dir := t.TempDir()
 			inWorld(t, 164, 2, func(w *world) {
 				w.initSwarm(1)
+				w.unprotect()
 				home, worker := w.machines[0], binding("worker", dir)
 				if way == "volume" {
 					worker = withVolume(worker, "own")
@@ -184,6 +192,7 @@ func TestBindAdviceConverges(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	inWorld(t, 167, 2, func(w *world) {
 		w.initSwarm(1)
+		w.unprotect()
 		both := binding("both", a)
 		c := both.TaskTemplate.ContainerSpec
 		c.Mounts = append(c.Mounts, mount.Mount{Type: mount.TypeBind, Source: b, Target: "/b", ReadOnly: true})

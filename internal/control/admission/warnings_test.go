@@ -1,12 +1,10 @@
 package admission_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -28,28 +26,6 @@ func TestWriterWarnings(t *testing.T) {
 		s.Update = &api.UpdateConfig{Order: c.order}
 		if got := admission.WriterWarnings(s); len(got) > 0 != c.warns {
 			t.Errorf("%s: %q", name, got)
-		}
-	}
-}
-
-func TestBindWarning(t *testing.T) {
-	s := fixture.NewState(t, fixture.Node("n1", api.NodeRole_MANAGER, api.NodeStatus_READY),
-		fixture.Node("n2", api.NodeRole_WORKER, api.NodeStatus_READY)).View()
-	bind := fixture.WithContainer(func(c *api.ContainerSpec) {
-		c.Mounts = []*api.Mount{{Type: api.Mount_BIND, Source: "/srv", Target: "/d"}}
-	})
-	constrained := func(text string) func(*api.ServiceSpec) {
-		return func(s *api.ServiceSpec) { s.Task.Placement = &api.Placement{Constraints: []string{text}} }
-	}
-	for spec, warns := range map[*api.ServiceSpec]bool{
-		fixture.Spec("plain", bind):                                                    true,
-		fixture.Spec("two nodes", bind, constrained("node.id!=n3")):                    true,
-		fixture.Spec("one node", bind, constrained("node.id==n1")):                     false,
-		fixture.Spec("stays", bind, fixture.WithLabel(volumespec.StayLabel, "true")):   false,
-		fixture.Spec("shared", bind, fixture.WithLabel(volumespec.StayLabel, "false")): false,
-	} {
-		if got := strings.Join(warning.Texts(admission.Warnings(s, nil, spec)), ""); strings.Contains(got, "writes to /srv on its node") != warns {
-			t.Errorf("%s: %q", spec.GetAnnotations().GetName(), got)
 		}
 	}
 }

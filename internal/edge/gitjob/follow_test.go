@@ -40,8 +40,10 @@ type world struct {
 
 var (
 	succeeds  = deployments.Result{Changed: true}
-	hidesData = deployments.Result{Changed: true, WarningDetails: warning.List(warning.MountReplaced, "db loses its volume")}
-	noImage   = deployments.Result{Error: "no image", Reason: deployments.ImageUnavailable}
+	hidesData = deployments.Result{Changed: true, WarningDetails: []warning.Warning{
+		{Code: warning.MountReplaced, Text: "db loses its volume", Protected: true},
+	}}
+	noImage = deployments.Result{Error: "no image", Reason: deployments.ImageUnavailable}
 )
 
 // inWorld runs a test once a job has deployed commit a.

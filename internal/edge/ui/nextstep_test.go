@@ -240,14 +240,14 @@ func TestRollbackDialog(t *testing.T) {
 	b.wantRedirect(t, form, stackPage)
 	wantRequest(t, &skepv1.RollbackOptions{Accept: true, KeepReplicas: true}, sent)
 
-	t.Log("No command names a revision and keeps a scaled service.")
+	t.Log("The command keeps a scaled service too.")
 	b.release(t, history.Author{Who: "cn=ann", Message: "Second"}, "V=2")
 	b.change(t, func(tx *store.Tx) error {
 		next := model.Clone(tx.Snapshot().Service("id-shop_web"))
 		next.Spec.GetReplicated().Replicas = 5
 		return errors.Join(tx.Update(next), history.Record(tx, history.Author{Who: "cn=bob"}))
 	})
-	wantTexts(t, b.plan(t, form), "keep their number of tasks", "!Equivalent command")
+	wantTexts(t, b.plan(t, form), "keep their number of tasks", "--keep-replicas")
 }
 
 func TestCancel(t *testing.T) {

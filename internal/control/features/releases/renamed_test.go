@@ -70,13 +70,13 @@ func TestRenameWithAnotherImage(t *testing.T) {
 		"a stopped one":    {have: specs{writerOf("shop_db", data, stopped)}, files: specs{pg}, want: []string{warning}},
 		"not protected":    {have: specs{writerOf("shop_db", data, disposable)}, files: specs{pg}, want: []string{warning, waysOut}},
 		"a bind mount":     {have: specs{writerOf("shop_db", bind, stays)}, files: specs{writerOf("shop_pg", bind)}, want: []string{refusal}},
-		"in two steps":     {have: specs{db, writerOf("shop_pg", reads)}, files: specs{pg}, want: []string{warning, waysOut}},
+		"in two steps":     {have: specs{db, writerOf("shop_pg", reads)}, files: specs{pg}, want: []string{warning, "data of service shop_db"}},
 		"once together":    {have: specs{db, pg}, files: specs{pg}},
 		"the same program in a profile": {
 			have: specs{db}, files: specs{twin}, inactive: []string{"shop_db"}, prune: true,
 			want: []string{refusal, "`skep rm --service shop_db`"},
 		},
-		"another stack": {have: specs{writerOf("blog_db", data)}, files: specs{pg}, want: []string{warning, "blog_db, which is not in the stack"}},
+		"another stack": {have: specs{writerOf("blog_db", data)}, files: specs{pg}, want: []string{warning, "data of service blog_db"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			operator, o, state := fixture.Teams(t)

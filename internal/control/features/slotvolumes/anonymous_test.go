@@ -43,12 +43,17 @@ func TestDismissalSparesDatabases(t *testing.T) {
 			{Path: anonymous.Layer, Files: 1}, {Path: "/code", Files: 1, Kept: true}, {Path: "/db", Files: 1, Kept: true, Example: "/PG_VERSION"},
 		}
 	}
-	for _, want := range [][]string{{anonymous.Layer}, {anonymous.Layer, "/code"}} { // the first time is for the problem in status
-		if _, err := server.DismissVolumes(anna, &skepv1.SlotSelector{Service: "shop_web"}); err != nil {
+	for _, step := range []struct {
+		fresh bool
+		want  []string
+	}{
+		{false, []string{anonymous.Layer}}, {false, []string{anonymous.Layer}}, {true, []string{anonymous.Layer, "/code"}},
+	} {
+		if _, err := server.DismissVolumes(anna, &skepv1.SlotSelector{Service: "shop_web", Fresh: step.fresh}); err != nil {
 			t.Fatal(err)
 		}
-		if got := anonymous.Dismissed(state.View(), "shop_web"); !slices.Equal(got, want) {
-			t.Errorf("dismissed %v, want %v", got, want)
+		if got := anonymous.Dismissed(state.View(), "shop_web"); !slices.Equal(got, step.want) {
+			t.Errorf("dismissed %v, want %v", got, step.want)
 		}
 	}
 }

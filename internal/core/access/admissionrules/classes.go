@@ -140,7 +140,8 @@ func labelClasses() classes {
 			https: auth.headers auth.paths header. compress sticky rate-limit rate-limit.paths download-pause
 			blkio-weight blkio-weight-device cpu-shares cpuset-cpus cpuset-mems device-read-bps device-read-iops device-write-bps
 			device-write-iops domainname group-add ready ready.host shm-size storage-opt umask csi.driver
-			backup.before backup.after secret.env secret.no-restart secret.version secret.variable config.version files files.source`,
+			backup.before backup.after secret.env secret.no-restart secret.version secret.variable secret.rotated
+			config.version files files.source run.attach`,
 		Own: `
 			with apart api api.stacks run mac-address publish.address egress outward no-default
 			https https.redirect https.users https.certificate https.auth https.auth-server https.auth-server.cookies

@@ -49,7 +49,8 @@ import (
 
 // TestStories runs testdata/*.txt on the stack shop, with the leader's controllers and one node. The output has the
 // messages of the deployment, its phase and its verdict. A task takes a second for each state, and its image decides
-// the rest: crash and oom fail, sick never becomes healthy, and slow takes a minute for that. The commands are:
+// the rest: crash and oom fail, late does so after a minute, sick never becomes healthy, and slow takes a minute for
+// that. The commands are:
 //
 //	service KEY IMAGE [OPTION…]  sets a service in the files (see define); the image - deletes it
 //	deploy [OPTION…]             submits the files: prune, planned, skip-backup, timeout=TIME, git, keep (spares cron)
@@ -337,7 +338,9 @@ func nextStatus(t *api.Task) *api.TaskStatus {
 		next.State = api.TaskState_READY
 	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
 		next.State = api.TaskState_STARTING
-	case state == api.TaskState_STARTING && (image == "crash" || image == "oom"):
+	case state == api.TaskState_STARTING && image == "late" && time.Since(model.StatusTime(t)) < time.Minute:
+		return nil
+	case state == api.TaskState_STARTING && (image == "crash" || image == "oom" || image == "late"):
 		exit := lifecycle.Exit{Code: 1}
 		if image == "oom" {
 			exit = lifecycle.Exit{Code: 137, OOMKilled: true}

@@ -107,7 +107,7 @@ func TestAnyStatusFitsIntoAReport(t *testing.T) {
 		s.Warnings = append(s.Warnings, &skepv1.Warning{Code: "label", Text: fmt.Sprint(i, long)})
 		s.Plan.MissingGrants = append(s.Plan.MissingGrants, &skepv1.StackGrant{Name: long[:2400]}, &skepv1.StackGrant{Name: "/a\r/b"})
 	}
-	s.Warnings = append(s.Warnings, &skepv1.Warning{Code: "mount-removed"})
+	s.Warnings = append(s.Warnings, &skepv1.Warning{Code: "mount-removed", Protected: true})
 	s.Plan.Warnings = s.GetWarnings()
 	gitsource.Clean(s)
 	data, _ := protojson.Marshal(s)

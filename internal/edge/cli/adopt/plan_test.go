@@ -89,9 +89,9 @@ func TestPlanOfUnchangedProjects(t *testing.T) {
 			t.Errorf("%s\n%s", diff, strings.Join(h.lines(a.Steps), "\n"))
 		}
 		commands := []DeployCommand{
-			{h.dir + "/shop", strings.ReplaceAll("skep deploy --name shop --wait --env-file @/production.env --profile workers --except admin "+
+			{h.dir + "/shop", strings.ReplaceAll("skep deploy --name shop --env-file @/production.env --profile workers --except admin "+
 				"@/docker-compose.yml @/production.yml", "@", h.dir+"/shop")},
-			{h.dir + "/proxy", "skep deploy --name proxy --wait " + h.dir + "/proxy/compose.yaml"},
+			{h.dir + "/proxy", "skep deploy --name proxy " + h.dir + "/proxy/compose.yaml"},
 		}
 		if diff := cmp.Diff(commands, a.DeployCommands()); diff != "" {
 			t.Error(diff)

@@ -93,17 +93,17 @@ each rejected object and changes nothing. --plan only shows the plan: what would
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
 
 Some changes need consent: those that take a service off its data, start a second writer on it, or discard
-files; those that reset a running service's value because its variable is unset here; and those that leave an
-edited project file undelivered. The command asks on a terminal, and otherwise changes nothing without --accept.
-Each such warning says how to state in the files what you mean. With --json, the command prints a result even if
-it fails, with a code for each warning.
+files; those that reset a running service's value because its variable is unset here; and those that leave
+an edited project file undelivered. The command asks on a terminal, and otherwise changes nothing without
+--accept. Each such warning says how to state in the files what you mean. With --json, the command prints a
+result even if it fails, with a code for each warning.
 
 The command shows the progress until the rollouts of all services have succeeded: their tasks have run for
 update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses, rolls back or is
-replaced by another, if three tasks of a service fail, if a dependency fails or has no node for 30 seconds, if a
-task waits for you to choose its data or does not listen at its route's port, or after --timeout. The default timeout
-does not count the time that old tasks take to stop. The result is the one that skep deployments shows,
-after any automatic rollback. A failure does not cancel updates that have begun.
+replaced by another, if three tasks of a service fail, if a dependency fails or has no node for 30 seconds,
+if a task waits for you to choose its data or does not listen at its route's port, or after --timeout. The
+default timeout does not count the time that old tasks take to stop. The result is the one that skep
+deployments shows, after any automatic rollback. A failure does not cancel updates that have begun.
 
 For a service with skep.canary, the command succeeds once the canaries are ready, unless their automatic
 promotion is due at least a minute before the timeout.`,

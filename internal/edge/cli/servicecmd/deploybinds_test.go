@@ -49,7 +49,7 @@ func TestCopyFilesIsAdvisedOnlyIfItCreatesTheDirectory(t *testing.T) {
 	} {
 		host, _ := swarmWithoutPaths(t)
 		file := clitest.WriteCompose(t, "{name: s, services: {a: {image: x, "+keys+"}}}")
-		out := clitest.Must(t, host, "deploy", "--resolve-image=never", file)
+		out := clitest.Must(t, host, "deploy", "-d", "--resolve-image=never", file)
 		if !strings.Contains(out, "no node has /srv/a") || strings.Contains(out, "`skep deploy --copy-files` creates") != advised {
 			t.Errorf("%s: %s", keys, out)
 		}
@@ -67,7 +67,7 @@ func TestImagesAreLoadedAfterTheCheckOfSources(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "nothing was changed") || loads.Load() != 0 {
 		t.Errorf("%d archives were loaded before the error %v", loads.Load(), err)
 	}
-	if clitest.Must(t, host, "deploy", "--resolve-image=never", "--load", archive, file); loads.Load() != 1 {
+	if clitest.Must(t, host, "deploy", "-d", "--resolve-image=never", "--load", archive, file); loads.Load() != 1 {
 		t.Errorf("a deployment that only warns has loaded %d archives", loads.Load())
 	}
 }

@@ -24,9 +24,9 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm STACK…",
 		Short: "Remove stacks or services",
-		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are
-gone. The stack's history is deleted, so skep rollback cannot undo this. Its variables and its rotated secrets
-are kept for the next deployment. So is its git connection: the next commit deploys it again, unless you run
+		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are gone.
+The stack's history is deleted, so skep rollback cannot undo this. Its variables and its rotated secrets are
+kept for the next deployment. So is its git connection: the next commit deploys it again, unless you run
 skep git rm.
 
 The command names the volumes and backups, which stay. skep volume rm deletes a volume. A standby copy goes

@@ -51,9 +51,9 @@ is the last release that has worked; a restart or a change of the number of task
 that would change nothing fails, and so does one that repeats the last, unless you name a revision.
 
 A rollback returns the image, the settings and the configs. With a revision, it also returns the number of
-tasks, unless you give --keep-replicas. It fails if an image is no longer on any node or in the registry. A stack
-is rolled back as a whole: services added later are removed, and removed ones are recreated. If the swarm rejects
-any part, nothing is changed.
+tasks, unless you give --keep-replicas. It fails if an image is no longer on any node or in the registry. A
+stack is rolled back as a whole: services added later are removed, and removed ones are recreated. If the
+swarm rejects any part, nothing is changed.
 
 It keeps whatever protects or holds data, and names it:
 

@@ -5,13 +5,17 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"filippo.io/age"
+	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
@@ -108,14 +112,32 @@ func TestRepeatedTargetAdd(t *testing.T) {
 		"GET /targets":  `{"targets": [{"name": "nas", "location": "rest:https://nas.example", "secret": "login", "swarm": true}]}`,
 		"POST /targets": `{}`,
 	})
-	for flags, want := range map[string]string{
-		"--secret other":               "nothing was changed: add --swarm to keep them, or --swarm=false to reset them",
-		"--swarm":                      "to keep them, repeat it with --secret login\nadded",
-		"--secret other --swarm=false": "added",
-	} {
+	manager, err := url.Parse(strings.Replace(host, "tcp", "http", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	added := make(chan *skepv1.BackupTarget, 1)
+	recorder := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost {
+			httputil.NewSingleHostReverseProxy(manager).ServeHTTP(w, r)
+			return
+		}
+		var req skepv1.AddBackupTargetRequest
+		body, _ := io.ReadAll(r.Body)
+		if err := protojson.Unmarshal(body, &req); err != nil {
+			t.Error(err)
+		}
+		added <- req.GetTarget()
+		_, _ = io.WriteString(w, "{}")
+	}))
+	defer recorder.Close()
+	for flags, want := range map[string]string{"--secret other": "other true", "--swarm=false": "login false", "--secret=": " true"} {
 		args := strings.Fields("volume target add nas rest:https://nas.example --key - " + flags)
-		if out, err := clitest.RunWithInput(t, identity.String(), host, args...); !strings.Contains(fmt.Sprint(out, err), want) {
-			t.Errorf("%s: got %q, %v", flags, out, err)
+		if out, err := clitest.RunWithInput(t, identity.String(), "tcp://"+recorder.Listener.Addr().String(), args...); err != nil {
+			t.Fatalf("%s: got %q, %v", flags, out, err)
+		}
+		if target := <-added; fmt.Sprint(target.GetSecret(), " ", target.GetSwarm()) != want {
+			t.Errorf("%s: the secret and --swarm are not %q: %v", flags, want, target)
 		}
 	}
 }
