@@ -52,7 +52,8 @@ func NewDaemon(t *testing.T) *Daemon {
 			}
 		}
 		d.Stop(t, syscall.SIGUSR1)
-		out, err := exec.Command(skep, "down", "--data-root", d.DataRoot(), "--exec-root", d.ExecRoot(), "--keep-data=false", "--yes").CombinedOutput()
+		out, err := exec.Command(skep, "down", "--data-root", d.DataRoot(), "--exec-root", d.ExecRoot(),
+			"--keep-data=false", "--yes").CombinedOutput()
 		if err != nil {
 			t.Errorf("skep down: %v\n%s", err, out)
 		}

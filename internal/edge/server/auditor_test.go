@@ -21,6 +21,9 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/local"
@@ -59,9 +62,16 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 	go func() { done <- log.Run(t.Context()) }()
 	t.Cleanup(func() { <-done })
 	d := newDaemon(t, false)
+	d.principals = true
 	engine := fake.New(fake.Config{Images: []fake.Image{{Ref: "busybox:latest"}}})
 	node := local.New(local.Config{Engine: engine, Log: slog.New(slog.DiscardHandler)})
-	a = newAPI(d, server.APIConfig{Audit: log, Local: node, UI: new(ui.Config)})
+	a = newAPI(d, server.APIConfig{Audit: log, Local: node, UI: &ui.Config{
+		Follow: d.Follow, Leader: func() string { return managerID }, Seen: scope.View, Explain: explainStored,
+		Overview: func(context.Context, *store.Snapshot) *skepv1.OverviewResponse { return new(skepv1.OverviewResponse) },
+		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
+			return new(skepv1.LoadResponse), nil
+		},
+	}})
 	fill := strings.NewReplacer("MARK", marker, "DATA", base64.StdEncoding.EncodeToString([]byte(marker))).Replace
 	post := func(path, body string, want int) {
 		t.Helper()
@@ -85,7 +95,7 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 	post("/configs/create", `{"Name":"thing","Data":"DATA"}`, http.StatusCreated)
 	post("/networks/create", `{"Name":"thing","Driver":"overlay"}`, http.StatusCreated)
 	post("/containers/create?name=thing", `{"Image":"busybox","Env":["PASSWORD=MARK"],"Cmd":["MARK"]}`, http.StatusCreated)
-	post("/volumes/create", `{"Name":"thing","DriverOpts":{"type":"cifs","device":"//nas/x","o":"password=MARK"}}`, http.StatusCreated)
+	post("/volumes/create", `{"Name":"thing","DriverOpts":{"type":"cifs","device":"//nas/x","o":"username=MARK"}}`, http.StatusCreated)
 	post("/containers/thing/exec", `{"Cmd":["env"],"Env":["PASSWORD=MARK"]}`, http.StatusConflict)
 	post("/skep/v1/registries?unchecked=true", `{"registry":"r.example","username":"ci","password":"MARK"}`, http.StatusOK)
 	post("/services/create", spec, http.StatusCreated)

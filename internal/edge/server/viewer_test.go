@@ -12,7 +12,7 @@ func TestViewerSeesNoValues(t *testing.T) {
 	a, task := withMarkers(t)
 	get := func(role, path string) string {
 		_, text := callAs(t, a, role, http.MethodGet, path, "")
-		return strings.ReplaceAll(text, "last log line: "+marker, "OUTPUT")
+		return strings.ReplaceAll(text, "log line: "+marker, "OUTPUT")
 	}
 	controls := []string{
 		"/skep/v1/services/thing/history?from=1&to=2", "/skep/v1/ui/service?name=thing", "/skep/v1/ui/config?name=thing",

@@ -61,8 +61,8 @@ func (h Host) checkSource(ctx context.Context, from string) error {
 	if len(addresses) > 0 && !slices.ContainsFunc(addresses, isPublic) {
 		return nil
 	}
-	return fmt.Errorf("%s is not known to be in a private network, so without TLS anyone on the network path could change what the server runs "+
-		"as root: give --from an https:// URL or a local directory", u.Hostname())
+	return fmt.Errorf("%s is not known to be in a private network, so without TLS anyone on the network path could change "+
+		"what the server runs as root: give --from an https:// URL or a local directory", u.Hostname())
 }
 
 func isPublic(addr netip.Addr) bool {
