@@ -34,7 +34,7 @@ func TestHeldCommits(t *testing.T) {
 	f.Sh(t, "DATA=data PW=hunter2 skep deploy --name shop --wait; skep exec shop_db touch /data/orders")
 
 	out := f.WantFailure(t, "skep git add shop --yes --every 24h "+url+credentials, "plan for "+first, "update  service shop_db",
-		"not set here: PW, DATA", "`skep env set shop PW=VALUE`", "no longer mounts volume shop_data", "`skep git sync --accept shop --commit "+first)
+		"not set here: PW, DATA", "`skep env set shop PW=VALUE DATA=VALUE`", "no longer mounts volume shop_data", "`skep git sync --accept shop --commit "+first)
 	if strings.Contains(out, "hunter2") {
 		t.Error("the plan shows a password")
 	}

@@ -110,6 +110,7 @@ services:
     environment: {NODE: "{{.Node.Hostname}}"}
     volumes: [{type: cluster, source: data, target: /data}, "STORE:/store"]
     deploy:
+      labels: {skep.stay: "false"} # all nodes see STORE
       placement: {constraints: [node.role == worker]}
       restart_policy: {delay: 1s}
       update_config: {order: start-first, monitor: 1s}
@@ -128,7 +129,7 @@ func (s *csiSwarm) deployWriter(t *testing.T) *harness.Project {
 	t.Helper()
 	s.Pipe(t, "m1", "opensesame", "secret", "create", "loop_password", "-")
 	p := s.NewProject(t, "shop", strings.ReplaceAll(writerStack, "STORE", s.store))
-	p.Must(t, "", harness.DeployAndWait, "created cluster volume shop_data")
+	p.Must(t, "", harness.DeployAndWait+" --accept", "created cluster volume shop_data") // the driver has its image and STORE
 	return p
 }
 

@@ -21,7 +21,7 @@ services:
   web:
     image: IMAGE
     volumes: ["uploads:/srv/uploads"]
-    deploy: {replicas: 2, update_config: {order: start-first, monitor: 100ms}}
+    deploy: {replicas: 2, placement: {preferences: [{spread: node.id}]}, update_config: {order: start-first, monitor: 100ms}}
   worker:
     image: IMAGE
     volumes: ["uploads:/srv/uploads"]
@@ -116,7 +116,7 @@ func (s *backupSwarm) uniteCopies(t *testing.T, p *harness.Project) (home, other
 	s.WantProblem(t, "m1", time.Minute, "has its own copy of volume shop_uploads on node "+home, "skep.copies=shared")
 
 	before := s.uploadsTasks(t)
-	out = s.deployUploads(t, p, "deploy --resolve-image never")
+	out = s.deployUploads(t, p, "deploy -d --resolve-image never")
 	if !strings.Contains(out, "will wait") || strings.Contains(out, "start-first") {
 		t.Errorf("the deployment that adds the label must announce the wait, and not warn of start-first:\n%s", out)
 	}

@@ -59,7 +59,7 @@ volumes: {keys: {}}
 
 	p.Must(t, "", "rm dirs")
 	harness.Run(t, "mv", dir, dir+"-away")
-	p.Must(t, "", deploy+" --timeout 2s") // the proxy's dependency cannot start
+	p.Must(t, "", deploy+" -d --timeout 2s") // the proxy's dependency cannot start
 	harness.Eventually(t, time.Minute, "status names the directory", func() error {
 		out, _ := p.Skep(t, "", "status") // the output decides
 		return harness.Contains(out, "directory "+dir+" is missing on node w2")
@@ -71,7 +71,7 @@ volumes: {keys: {}}
 
 	// The flag also helps after a deployment without it, whose tasks were rejected.
 	late := s.NewProject(t, "late", "services: {app: {image: IMAGE, volumes: ['"+dir+"-late:/data'], deploy: {update_config: {monitor: 500ms}}}}")
-	late.Must(t, "", "deploy --resolve-image never", "--copy-files")
+	late.Must(t, "", "deploy -d --resolve-image never", "--copy-files")
 	harness.Eventually(t, time.Minute, "a task is rejected", func() error {
 		return harness.Contains(s.Docker(t, "m1", "service", "ps", "late_app"), "Rejected")
 	})

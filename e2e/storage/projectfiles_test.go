@@ -112,7 +112,7 @@ func withoutTheFlag(t *testing.T, admin laptop) {
 
 	l = admin.checkout(t, smallProject("warned", mounts))
 	l.must(t, "skep deploy -d --resolve-image never --copy-files=false", missing)
-	l.must(t, deployProject+" --copy-files; skep exec warned_app cat /app.conf", "a setting")
+	l.must(t, deployProject+" --copy-files --accept; skep exec warned_app cat /app.conf", "a setting")
 	l.must(t, "chmod 600 app.conf; "+deployProject+"; skep rm warned", "created secret")
 
 	l = admin.checkout(t, smallProject("absolute", filepath.Join(t.TempDir(), "new")+":/data"))
@@ -165,7 +165,8 @@ func realPrograms(t *testing.T, s *backupSwarm, operator laptop) {
 	if err := os.Remove(filepath.Join(l.files, "conf.d/other.conf")); err != nil {
 		t.Fatal(err)
 	}
-	t.Log(l.must(t, deployProject, "the local files in ./redis differ", "unchanged service site_cache", "unchanged service site_db"))
+	l.refused(t, deployProject, "the local files in ./redis differ", "--accept")
+	t.Log(l.must(t, deployProject+" --accept", "unchanged service site_cache", "unchanged service site_db"))
 	l.must(t, get+"8080", "second")
 	l.refused(t, get+"8081", "refused")
 	l.must(t, "skep rollback site")

@@ -25,7 +25,7 @@ import (
 func (p *Deployment) warnOfUnset(ctx context.Context) error {
 	for _, s := range p.stack.Services {
 		ready := p.ready[s.Key]
-		if ready.before == nil || ready.before.Spec.TaskTemplate.ContainerSpec == nil {
+		if ready.before != nil && ready.before.Spec.TaskTemplate.ContainerSpec == nil {
 			continue
 		}
 		var lost []string
@@ -39,9 +39,9 @@ func (p *Deployment) warnOfUnset(ctx context.Context) error {
 			}
 		}
 		if len(lost) > 0 {
-			p.warn(warning.VariableDefault, fmt.Sprintf("warning: service %s would lose the values that it has from variables which are "+
-				"not set here: %s. Set them, or store them for every checkout, as in `skep env set %s %s=VALUE`",
-				s.Spec.Name, strings.Join(lost, ", "), p.stack.Name, lost[0]))
+			p.warn(warning.VariableDefault, fmt.Sprintf("warning: service %s would lose the values that its stack has from variables which are "+
+				"not set here: %s. Set them, pass --env-file, or store them for every checkout with `skep env set %s %s=VALUE`",
+				s.Spec.Name, strings.Join(lost, ", "), p.stack.Name, strings.Join(lost, "=VALUE ")))
 		}
 	}
 	return nil
@@ -49,7 +49,7 @@ func (p *Deployment) warnOfUnset(ctx context.Context) error {
 
 // missingFromDotEnv returns the variables that a service no longer gets, if they may have come from a missing .env.
 func missingFromDotEnv(s compose.Service, ready *readyService) (list []compose.Unset) {
-	if !s.LacksDotEnv {
+	if !s.LacksDotEnv || ready.before == nil {
 		return nil
 	}
 	wanted := types.NewMappingWithEquals(ready.spec.TaskTemplate.ContainerSpec.Env)
@@ -64,6 +64,9 @@ func missingFromDotEnv(s compose.Service, ready *readyService) (list []compose.U
 
 // losesValue reports whether a running service has a setting from a variable that is now unset.
 func (p *Deployment) losesValue(ctx context.Context, ready *readyService, unset compose.Unset) (bool, error) {
+	if ready.before == nil {
+		return p.wasGivenToStack(ctx, unset.Variable)
+	}
 	isComparable, differs, err := p.compareSetting(ctx, ready, unset.Setting)
 	if err != nil || isComparable && !differs {
 		return false, err
@@ -77,6 +80,20 @@ func (p *Deployment) losesValue(ctx context.Context, ready *readyService, unset 
 		return differs, nil
 	}
 	return slices.Contains(given.GetNames(), unset.Variable), nil
+}
+
+// wasGivenToStack reports whether any service has got a variable's value, which a new or renamed one would then lack.
+func (p *Deployment) wasGivenToStack(ctx context.Context, variable string) (bool, error) {
+	use, err := p.variableUse(ctx)
+	if err != nil || slices.Contains(use.GetRemoved(), variable) {
+		return false, err
+	}
+	for _, given := range use.GetGiven() {
+		if slices.Contains(given.GetNames(), variable) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 func (p *Deployment) variableUse(ctx context.Context) (*skepv1.VariableUse, error) {

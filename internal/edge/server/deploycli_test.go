@@ -124,7 +124,7 @@ func TestWaitReportsTheVerdict(t *testing.T) {
 func TestClientErrorsHaveCodes(t *testing.T) {
 	const db = "{services: {db: {image: db, volumes: ['%s:/data']}}, volumes: {data: {}, other: {}}}"
 	c := newCommandLine(t)
-	c.start(fmt.Sprintf(db, "data"))()
+	c.start(fmt.Sprintf(db, "data"), "-d")()
 	for _, step := range []struct {
 		file, flags string
 		state       deployments.State

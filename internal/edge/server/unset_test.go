@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -17,7 +18,8 @@ import (
 func (s *teams) deployFrom(service, dotEnv string) string {
 	s.Helper()
 	ctx, dir := s.as("anna"), s.TempDir()
-	err := os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte("services:\n  web: {"+service+"}"), 0o600)
+	service, name, _ := strings.Cut(service, " AS ")
+	err := os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte("services:\n  "+cmp.Or(name, "web")+": {"+service+"}"), 0o600)
 	if dotEnv != "" {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, ".env"), []byte(strings.ReplaceAll(dotEnv, " ", "\n")), 0o600))
 	}
@@ -57,6 +59,8 @@ func TestUnsetVariablesNeedConsent(t *testing.T) {
 		"any other setting":      {`image: web, dns_search: "${PW:-a}"`, "PW=hunter2", `image: web, dns_search: "${PW:-a}"`, "", true},
 		"a missing env file":     {fromFile, "PW=hunter2", fromFile, "", true},
 		"an edited env file":     {fromFile, "PW=hunter2", fromFile, "A=1", false},
+		"a renamed service":      {password, "PW=hunter2", password + " AS app", "", true},
+		"a new service":          {password, "", password + " AS app", "", false},
 		"another value":          {password, "PW=hunter2", password, "PW=other", false},
 		"it was the default":     {password, "PW=admin", password, "", false},
 		"a new default":          {`image: "web:${TAG:-1}"`, "", `image: "web:${TAG:-2}"`, "", false},

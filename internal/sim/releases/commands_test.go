@@ -41,6 +41,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612340002, 212, map[string]int{})
 	// A rollback passes over a restart that has not succeeded, and stops its tasks at once.
 	playSequence(t, 1799060276, 40210, map[string]int{})
+	// Scaling down removed the slot of a ready canary, and kept one without a running task.
+	playSequence(t, 20270108, 25050, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/storage/anonymous"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/orch"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -23,7 +24,7 @@ import (
 // Measurer returns those files of some tasks, as they are now.
 type Measurer = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume
 
-// measureAnonymous returns the files of the tasks that each step replaces or removes.
+// measureAnonymous returns the files of the tasks that each step affects.
 func (t *stackTrial) measureAnonymous(measure Measurer) map[*skepv1.PlannedStep][]*skepv1.AnonymousVolume {
 	if measure == nil {
 		return nil
@@ -31,7 +32,7 @@ func (t *stackTrial) measureAnonymous(measure Measurer) map[*skepv1.PlannedStep]
 	after := t.State().Unscoped().View()
 	steps := map[*api.Task]*skepv1.PlannedStep{}
 	for _, step := range t.steps {
-		for _, task := range t.ending(step, after) {
+		for _, task := range t.affected(step, after) {
 			steps[task] = step
 		}
 	}
@@ -43,15 +44,27 @@ func (t *stackTrial) measureAnonymous(measure Measurer) map[*skepv1.PlannedStep]
 	return byStep
 }
 
-// ending returns the running tasks that a step may replace or remove. Which ones a reduction removes is decided later.
-func (t *stackTrial) ending(step *skepv1.PlannedStep, after *store.Snapshot) []*api.Task {
-	if step.GetKind() != "service" || step.GetAction() == specdiff.PlanRefuse || step.GetReplaced()+step.GetRemoved() == 0 {
+// affected returns the running tasks that a step may replace or remove, or join with replicas that lack their files. Which
+// ones a reduction removes is decided later.
+func (t *stackTrial) affected(step *skepv1.PlannedStep, after *store.Snapshot) []*api.Task {
+	if step.GetKind() != "service" || step.GetAction() == specdiff.PlanRefuse {
 		return nil
 	}
 	id := t.before.IDByName(model.Services, step.GetName())
+	if splitsImplicit(t.before.Service(id).GetSpec(), after.Service(id).GetSpec()) {
+		return anonymous.Running(t.before, id)
+	}
+	if step.GetReplaced()+step.GetRemoved() == 0 {
+		return nil
+	}
 	return slices.DeleteFunc(anonymous.Running(t.before, id), func(task *api.Task) bool {
 		return step.GetRemoved() == 0 && !orch.Dirty(after.Service(id), task, t.before.Node(task.GetNodeId()))
 	})
+}
+
+// splitsImplicit reports whether a service with implicit volumes goes from one replica to several. Both specs may be nil.
+func splitsImplicit(old, spec *api.ServiceSpec) bool {
+	return volumespec.HasImplicit(old.GetTask()) && old.GetReplicated().GetReplicas() == 1 && spec.GetReplicated().GetReplicas() > 1
 }
 
 // warnOfAnonymous adds the warnings about those files. images are those of the request.
@@ -62,6 +75,7 @@ func (t *stackTrial) warnOfAnonymous(byStep map[*skepv1.PlannedStep][]*skepv1.An
 		}
 		for _, v := range anonymous.Written(byStep[step]) {
 			warning.AddToStep(step, t.judgeFiles(change, v))
+			warning.AddToStep(step, t.judgePlacement(change, v))
 		}
 		for _, target := range anonymous.Paths(change.old.GetSpec()) {
 			isMeasured := slices.ContainsFunc(byStep[step], func(v *skepv1.AnonymousVolume) bool { return v.GetPath() == target })
@@ -94,6 +108,37 @@ func (t *stackTrial) judgeFiles(change serviceChange, v *skepv1.AnonymousVolume)
 	}
 }
 
+// judgePlacement asks before a task starts without the files in an implicit volume that its service still mounts.
+func (t *stackTrial) judgePlacement(change serviceChange, v *skepv1.AnonymousVolume) []warning.Warning {
+	name := model.NameOf(change.old)
+	if t.rollback || !v.GetKept() || volumespec.ImplicitAt(change.spec.GetTask(), v.GetPath()) == nil || t.isDisposable(name, v.GetPath()) {
+		return nil
+	}
+	written := anonymous.Describe(name, v)
+	for _, task := range anonymous.Running(t.before, change.old.GetId()) {
+		if volumes.Excludes(t.before, change.spec, task.GetNodeId()) && change.spec.GetGlobal() == nil {
+			text := fmt.Sprintf("%s, and its constraints would start it on another node without them. To keep them, first run "+
+				"`skep volume move %s.%d NODE`", written, name, task.GetSlot())
+			return []warning.Warning{{Code: warning.MountReplaced, Text: text, Target: v.GetPath(), Protected: true}}
+		}
+	}
+	if v.GetExample() == "" || !splitsImplicit(change.old.GetSpec(), change.spec) {
+		return nil
+	}
+	return warning.List(warning.SeveralWriters, written+". They include a database, and each new replica would serve an empty one "+
+		"of its own: keep one replica, unless the program replicates its data itself")
+}
+
+// isDisposable reports whether the files that a service writes to a path are temporary, or were dismissed.
+func (t *stackTrial) isDisposable(service, target string) bool {
+	return hostpath.IsTemporary(target) || slices.Contains(anonymous.Dismissed(t.before, service), target)
+}
+
+// keepAdvice says how a compose file names an implicit volume.
+func keepAdvice(m *api.Mount) string {
+	return fmt.Sprintf("add `data: {name: %q}` to the volumes of the file, and mount `data:%s`", m.GetSource(), m.GetTarget())
+}
+
 // judgeNewImage asks before another program runs on the files of an implicit volume. They may be data, or the code of
 // the former one.
 func (t *stackTrial) judgeNewImage(change serviceChange, next *api.Mount, v *skepv1.AnonymousVolume) []warning.Warning {
@@ -103,8 +148,8 @@ func (t *stackTrial) judgeNewImage(change serviceChange, next *api.Mount, v *ske
 	case !change.hasNewImage():
 		return nil
 	case volumespec.StartsFresh(next) && v.GetExample() != "":
-		text := fmt.Sprintf("%s, which were dismissed, so its new image deletes them. They include a database: to keep it, declare "+
-			"a volume with the name %s in the file, and mount it there", anonymous.Describe(name, v), next.GetSource())
+		text := fmt.Sprintf("%s, which were dismissed, so its new image deletes them. They include a database: to keep it, %s",
+			anonymous.Describe(name, v), keepAdvice(next))
 		return []warning.Warning{{Code: warning.DataDiscarded, Text: text, Target: v.GetPath(), Protected: true}}
 	case volumespec.StartsFresh(next):
 		return warning.List(warning.Note, "note: "+anonymous.Describe(name, v)+", which were dismissed, so its new image starts without them")
@@ -122,11 +167,10 @@ func (t *stackTrial) judgeNewImage(change serviceChange, next *api.Mount, v *ske
 // leavesImplicit warns if a service stays, and no longer mounts the implicit volume at a path. subject begins the text.
 func (t *stackTrial) leavesImplicit(change serviceChange, target, subject string) []warning.Warning {
 	was := volumespec.ImplicitAt(change.old.GetSpec().GetTask(), target)
-	isDisposable := hostpath.IsTemporary(target) || slices.Contains(anonymous.Dismissed(t.before, model.NameOf(change.old)), target)
+	isDisposable := t.isDisposable(model.NameOf(change.old), target)
 	if was == nil || change.spec == nil || isDisposable || volumespec.MountTarget(change.spec.GetTask(), was.GetSource()) != "" {
 		return nil
 	}
-	text := fmt.Sprintf("%s, which its new tasks do not get. They stay in volume %s: to keep using them, declare a volume with that "+
-		"name in the file, and mount it there", subject, was.GetSource())
+	text := fmt.Sprintf("%s, which its new tasks do not get. They stay on their node: to keep using them, %s", subject, keepAdvice(was))
 	return []warning.Warning{{Code: warning.MountRemoved, Text: text, Target: target, Protected: true}}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,6 +43,11 @@ func TestConsentForImagesAndFiles(t *testing.T) {
 	stray := &skepv1.AnonymousVolume{Path: anonymous.Layer, Files: 1, Example: "/app/app.db", EmptyVolumes: []string{"/data"}}
 	answered, follows := fixture.WithLabel(volumespec.KeptFilesLabel, "/data"), fixture.WithLabel(workload.FollowLabel, "1h")
 	disposable := fixture.WithLabel(volumespec.StayLabel, "false")
+	database := &skepv1.AnonymousVolume{Path: "/data", Files: 1, Kept: true, Example: "/PG_VERSION"}
+	own := labeledVolume("shop_new.data.{{.Task.Slot}}", volumespec.ImplicitLabel, "keep")
+	moved := func(s *api.ServiceSpec) { s.Task.Placement = &api.Placement{Constraints: []string{"node.id!=home"}} }
+	two := func(s *api.ServiceSpec) { s.GetReplicated().Replicas = 2 }
+	renamed := func(s *api.ServiceSpec) { s.Annotations.Name = "shop_pg" }
 	env := fixture.WithContainer(func(c *api.ContainerSpec) { c.Env = []string{"A=1"} })
 	for name, c := range map[string]struct {
 		old, spec        *api.ServiceSpec
@@ -60,6 +66,13 @@ func TestConsentForImagesAndFiles(t *testing.T) {
 		"files left behind": {old: withImage("db:1", "1", keep), spec: withImage("db:1", "1", named), files: written, want: warning.MountRemoved},
 		"none left behind":  {old: withImage("db:1", "1", keep), spec: withImage("db:1", "1", named), files: unwritten},
 
+		"another node":      {old: withImage("db", "1", keep), spec: withImage("db", "1", keep, moved), files: written, want: warning.MountReplaced},
+		"no files to leave": {old: withImage("db", "1", keep), spec: withImage("db", "1", keep, moved), files: unwritten},
+		"a second database": {old: withImage("db", "1", keep), spec: withImage("db", "1", keep, two), files: database, want: warning.SeveralWriters},
+		"a second replica":  {old: withImage("db", "1", keep), spec: withImage("db", "1", keep, two), files: written},
+		"a fresh database":  {withImage("db:1", "1", keep), withImage("db:2", "2", fresh), database, false, true, warning.DataDiscarded},
+		"a rename":          {old: withImage("db", "1", keep, renamed), spec: withImage("db", "1", own), want: warning.MountReplaced},
+
 		"a stray database": {old: withImage("db", "1", named), spec: withImage("db", "1", named, env), files: stray, want: warning.DataDiscarded},
 		"a dismissed one":  {old: withImage("db", "1", named), spec: withImage("db", "1", named, env), files: stray, dismissed: true},
 		"a disposable one": {old: withImage("db", "1", named, disposable), spec: withImage("db", "1", named, disposable, env), files: stray},
@@ -76,11 +89,12 @@ func TestConsentForImagesAndFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, o, state := fixture.Teams(t)
 			task := &api.Task{
-				Id: "task", ServiceId: "db", Slot: 1, Spec: c.old.GetTask(), ServiceAnnotations: c.old.GetAnnotations(),
+				Id: "task", ServiceId: "db", Slot: 1, NodeId: "home", Spec: c.old.GetTask(), ServiceAnnotations: c.old.GetAnnotations(),
 				DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
 			}
 			if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 				err := errors.Join(volumes.SetProtection(tx, rand.Reader, true), tx.Create(&api.Service{Id: "db", Spec: c.old}), tx.Create(task))
+				err = errors.Join(err, tx.Create(fixture.Node("home", api.NodeRole_WORKER, api.NodeStatus_READY)))
 				if c.dismissed {
 					err = errors.Join(err, anonymous.Dismiss(tx, rand.Reader, "shop_db", []string{c.files.GetPath()}))
 				}
@@ -115,7 +129,7 @@ func planOfDatabase(t *testing.T, plans *releases.Plans, spec *api.ServiceSpec, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return plan.GetSteps()[0]
+	return plan.GetSteps()[slices.IndexFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetName() == "shop_db" })]
 }
 
 func TestReplicasOfDatabaseMustChoose(t *testing.T) {

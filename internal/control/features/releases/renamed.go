@@ -29,12 +29,15 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.War
 	}
 	for _, other := range t.omitted() {
 		old := other.GetSpec()
-		if slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		mounts := old.GetTask().GetContainer().GetMounts()
+		if slices.ContainsFunc(mounts, func(m *api.Mount) bool {
 			return volumespec.IsLocalVolume(m) && volumespec.MountTarget(spec.GetTask(), m.GetSource()) != ""
 		}) {
 			warnings = append(warnings, t.markProtected(old, admission.DataWarnings(old, spec))...)
-		} else if !t.isInFiles(other) {
-			warnings = append(warnings, t.abandonedVolumes(old, spec)...)
+			mounts = slices.DeleteFunc(slices.Clone(mounts), func(m *api.Mount) bool { return !volumespec.IsImplicit(m) })
+		}
+		if !t.isInFiles(other) {
+			warnings = append(warnings, t.abandonedVolumes(old, spec, mounts)...)
 		}
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
 		if mount == "" || t.hasRemoved(other) {
@@ -49,21 +52,26 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.War
 }
 
 // abandonedVolumes warns of a new service that appears to be an old one, renamed together with its volume: it has other
-// storage at the same path, and no service of the files mounts the old volume.
-func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []warning.Warning) {
-	for _, was := range old.GetTask().GetContainer().GetMounts() {
+// storage at the path of one of the old one's mounts, and no service of the files mounts the old volume.
+func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec, mounts []*api.Mount) (warnings []warning.Warning) {
+	for _, was := range mounts {
 		isKept := slices.ContainsFunc(t.asked, func(s *api.ServiceSpec) bool {
 			return volumespec.MountTarget(s.GetTask(), was.GetSource()) != ""
 		})
 		isReplaced := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 			return volumespec.PersistsWrites(m) && path.Clean(m.GetTarget()) == path.Clean(was.GetTarget())
 		})
-		if admission.HoldsData(was) && isReplaced && !isKept {
-			text := fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: "+
-				"if it replaces that service, mount the same source",
-				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget())
-			warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: t.hasProtectedData(old, was)})
+		isImplicit := volumespec.IsImplicit(was) && !t.isDisposable(old.GetAnnotations().GetName(), path.Clean(was.GetTarget()))
+		if !isReplaced || isKept || !isImplicit && !admission.HoldsData(was) {
+			continue
 		}
+		advice := "mount the same source"
+		if isImplicit {
+			advice = keepAdvice(was)
+		}
+		text := fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: if it replaces that service, %s",
+			spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget(), advice)
+		warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: isImplicit || t.hasProtectedData(old, was)})
 	}
 	return warnings
 }

@@ -260,7 +260,8 @@ func (e evaluation) conflict(site *Site, host, path string, redirect bool) error
 	case use == nil:
 		return nil
 	case use.stack != e.stackOf(site):
-		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another name, or remove it there first", host)
+		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another name, or remove the route there first. "+
+			"If that is this project under its former name, deploy with --name STACK, which has its data", host)
 	case use.paths[path] != "":
 		return model.Errorf(model.Exists, "%s%s is in use by service %s: choose another host or path, or remove it there first "+
 			"(to rename a service, deploy with --prune)",

@@ -32,7 +32,7 @@ func TestStatesOfCommits(t *testing.T) {
 	} {
 		r := &skepv1.GitRecord{Source: &skepv1.GitSource{Stack: "shop"}, ServiceId: "job", Status: &skepv1.GitStatus{
 			State: c.state, Error: c.error, ChangedAt: timestamppb.New(at(0)),
-			Warnings: warning.ToProto(warning.List(warning.MountReplaced, "db loses its volume")),
+			Warnings: warning.ToProto([]warning.Warning{{Code: warning.MountReplaced, Text: "db loses its volume", Protected: true}}),
 		}}
 		s, err := fixture.NewState(t, &api.Service{Id: "job", Spec: gitsource.JobSpec("shop")}).Update(t.Context(), func(tx *store.Tx) error {
 			return errors.Join(gitsource.Records().Put(tx, rand.Reader, "shop", r))

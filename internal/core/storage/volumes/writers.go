@@ -199,3 +199,8 @@ func formerWriter(s *store.Snapshot, t *api.Task) string {
 	}
 	return ""
 }
+
+// Excludes reports whether the constraints of a spec keep its tasks from a node that exists.
+func Excludes(s *store.Snapshot, spec *api.ServiceSpec, nodeID string) bool {
+	return !open(s).query(spec, standIn(&api.Service{Spec: spec}, 1)).eligible(&nodeCopy{NodeId: nodeID})
+}

@@ -113,7 +113,7 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
 	spec := w.service.GetSpec()
 	grouped := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), volumespec.IsGroupMount)
-	if w.Protected || volumespec.Stays(spec.GetAnnotations()) || grouped {
+	if w.Protected || volumespec.Stays(spec.GetAnnotations()) || grouped || volumespec.HasImplicit(spec.GetTask()) {
 		slices.SortFunc(occupied, byNumber)
 	} else {
 		occupied = w.bestFirst(occupied)
@@ -164,7 +164,7 @@ func (w *work) reliability(s *slot) int {
 		return 0
 	case w.ready(s), slices.ContainsFunc(s.tasks, w.returned):
 		return 1
-	case s.running():
+	case s.running(), slices.ContainsFunc(s.aside, w.serves):
 		return 2
 	default:
 		return 3
