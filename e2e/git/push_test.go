@@ -64,7 +64,7 @@ func TestPushOverSSH(t *testing.T) {
 
 	f.Want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
 	f.Want(t, "skep git sync --force shop; "+readShop, "hello 3b")
-	f.Want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep env apply shop` applies", "hi 3b")
+	f.Want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "or `skep env apply shop`", "hi 3b")
 
 	withPIN := f.Push(t, "Require a variable", "compose.yaml", strings.Replace(shop, "[GREETING]", `[GREETING, "PIN=${PIN:?}"]`, 1))
 	f.WantFailure(t, "skep git sync shop", "`skep env set STACK PIN=VALUE`")
@@ -111,7 +111,7 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.WantFailure(t, add, "--ca-file")
 	f.WantFailure(t, add+" --ca-file "+f.ServerDir+"/ca.pem", "requires a token")
 	f.WantFailure(t, add+credentials+" --branch master", "no branch master", `"main"`)
-	f.WantFailure(t, add, "add --branch master to keep them, or --branch= to reset them")
+	f.WantFailure(t, add, "no branch master")
 	f.WantFailure(t, add+" --branch= --path sites", "no compose.yaml")
 	f.Want(t, add, "stack blog runs "+first)
 

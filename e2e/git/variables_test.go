@@ -26,15 +26,15 @@ func TestEnvFile(t *testing.T) {
 		read   = `; for s in web worker; do skep exec staging_$s sh -c 'echo '$s': $API_KEY/$PASSWORD/$LOCAL.'; done`
 		marker = "marker-of-the-password"
 	)
-	f.Push(t, "first", "compose.yaml", withEnvFile, ".gitignore", ".env\n")
+	first := f.Push(t, "first", "compose.yaml", withEnvFile, ".gitignore", ".env\n")
 	f.WantFailure(t, deploy, "skep env set staging --env-file .env")
 	f.Write(t, ".env", "API_KEY=test\nPASSWORD="+marker+"\n")
 	f.Sh(t, "skep env set staging --env-file .env")
 	f.Write(t, ".env", "API_KEY=live\nPASSWORD=live\nLOCAL=laptop\n")
 	f.Want(t, deploy+read, "other values for API_KEY, PASSWORD", "created secret staging_web.env.PASSWORD",
 		"note: service staging_worker does not get PASSWORD", "web: test/"+marker+"/laptop.", "worker: test//laptop.")
-	f.Want(t, "skep git add --yes staging "+url+credentials+read+"; skep git ls staging",
-		"web: test/"+marker+"/.", "worker: test//.", "staging_web loses LOCAL")
+	f.WantFailure(t, "skep git add --yes staging "+url+credentials, "not set here: LOCAL", "is held")
+	f.Want(t, "skep git sync --accept staging --commit "+first+read, "web: test/"+marker+"/.", "worker: test//.")
 
 	// The advice of the warning works, and a new value reaches both services.
 	f.Push(t, "second", "compose.yaml", strings.Replace(withEnvFile, "1s}}", "1s}, labels: {skep.secret.env: PASSWORD}}", 1))
@@ -44,7 +44,7 @@ func TestEnvFile(t *testing.T) {
 	if out := f.Want(t, records, "(hidden) (admin"); strings.Contains(out, marker) {
 		t.Errorf("a value is shown without --values:\n%s", out)
 	}
-	f.Want(t, "skep env rollback staging PASSWORD; skep env apply staging"+read, "`skep env apply staging` applies", "web: test/"+marker)
+	f.Want(t, "skep env rollback staging PASSWORD; skep env apply staging"+read, "`skep env apply staging`", "web: test/"+marker)
 
 	f.Sh(t, "skep env set staging REPLICAS=3-"+marker)
 	f.WantFailure(t, "skep git sync staging", `"<REPLICAS>" is not a number`)
@@ -52,7 +52,7 @@ func TestEnvFile(t *testing.T) {
 	f.WantFailure(t, "skep git sync staging", "skep allow mount /3-")
 	viewer := f.asUser(t, "vic", "--role viewer")
 	seen := f.Want(t, viewer+`skep git ls staging; skep status || true; skep logs skep-git_staging; skep history staging; skep events
-		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=test", "/<value of REPLICAS>")
+		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=(hidden)", "/<value of REPLICAS>")
 	if strings.Contains(seen, marker) {
 		t.Error("a viewer sees a stored value")
 	}
@@ -72,12 +72,12 @@ func TestPlainVariableBecomesSecret(t *testing.T) {
 	f.Write(t, "compose.yaml", file(""))
 	f.Sh(t, "PASSWORD=one "+deploy)
 	f.Write(t, "compose.yaml", file("skep.secret.env: PASSWORD"))
-	f.Want(t, "PASSWORD=$'two\\n' "+deploy+read, "earlier revisions", "[two\n]")
+	f.Want(t, "PASSWORD=$'two\\n' "+deploy+read, "[two\n]")
 	f.Want(t, deploy+read, "keeps the value that the swarm has", "[two\n]")
 	f.Want(t, "echo three | skep secret rotate shop_web.env.PASSWORD"+read, "[three]")
-	f.Want(t, "PASSWORD= skep deploy --name shop --resolve-image never --plan", "gets an empty PASSWORD")
+	f.Want(t, "PASSWORD= skep deploy --name shop --resolve-image never --plan", "not set here: PASSWORD")
 	f.Write(t, "compose.yaml", file(""))
-	f.Want(t, "PASSWORD=four "+deploy+read, "no longer lists PASSWORD", "[four]")
+	f.Want(t, "PASSWORD=four "+deploy+read, "[four]")
 }
 
 const withHostAccess = `

@@ -117,7 +117,7 @@ func TestSecretVariables(t *testing.T) {
 	e.wantSeen(t, "command", "health", "hook")
 	e.wantUnusableValueRejected(t)
 
-	e.wantHidden(t, "the responses to a viewer", e.viewerResponses(t), true)
+	e.wantHidden(t, "the responses to a viewer", e.viewerResponses(t), false)
 	e.wantHidden(t, "what an admin reads", e.output(t, "history wp_web --json", "history wp --json", "events --json", "audit ls --all --json",
 		"explain wp_web", "logs wp", "deploy --resolve-image never --plan"), false)
 	e.wantHidden(t, "the state, without secrets and stored variables", e.backedUpState(t), true)

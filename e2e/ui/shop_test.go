@@ -118,7 +118,7 @@ func TestShopViews(t *testing.T) {
 	s.inspect(t, "healthy-drain", screens...)
 
 	t.Setenv("RELEASE", "2")
-	s.Must(t, "", "deploy --resolve-image never compose.yaml full.yaml")
+	s.Must(t, "", "deploy -d --resolve-image never compose.yaml full.yaml")
 	s.open(t, "service?name=shop_web")
 	s.shows(t, 2*time.Minute, "ready for promotion", "1 of 1 canaries")
 	s.everyView(t, "updating", "1 service is changing")

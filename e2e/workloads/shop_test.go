@@ -120,7 +120,7 @@ func (s *shop) redeploy(t *testing.T) {
 		return s.Docker(t, "m1", "service", "inspect", "--format", "{{.UpdateStatus.StartedAt}} {{json .PreviousSpec}}", "shop_web")
 	}
 	before := version()
-	s.deploy(t, "")
+	s.deploy(t, "-d")
 	for _, service := range []string{"shop_web", "shop_report", "shop_db"} { // Docker's client does not read the shop's depends_on
 		s.Docker(t, "m1", "service", "update", "--detach", service)
 	}

@@ -16,7 +16,7 @@ func Supported(d *api.NodeDescription) bool { return LevelOf(d) >= LevelPrevious
 // 1.2.0 start it at once.
 func HoldsCommands(d *api.NodeDescription) bool { return LevelOf(d) >= LevelNewest }
 
-// KeepsImplicitVolumes reports whether a node passes the files of a task on to its successor, and renews those of its image.
+// KeepsImplicitVolumes reports whether a node passes a task's files on to its successor, and renews those of its image.
 func KeepsImplicitVolumes(d *api.NodeDescription) bool { return LevelOf(d) >= LevelNewest }
 
 // Outdated reports whether a node runs a release of Skep before the previous one.

@@ -24,15 +24,15 @@ type roleRule struct {
 func ParseRoleRules(texts []string) (RoleRules, error) {
 	var out RoleRules
 	for _, text := range texts {
-		i := strings.LastIndexByte(text, ':')
-		if i < 0 {
+		subject, roleName, found := strings.CutLast(text, ":")
+		if !found {
 			return RoleRules{}, badRule(text)
 		}
-		role, known := users.RoleNamed(text[i+1:])
-		rule := roleRule{field: text[:i], role: role}
+		role, known := users.RoleNamed(roleName)
+		rule := roleRule{field: subject, role: role}
 		if rule.field != "*" {
 			var ok bool
-			rule.field, rule.name, ok = strings.Cut(text[:i], "=")
+			rule.field, rule.name, ok = strings.Cut(subject, "=")
 			if rule.field = strings.ToLower(rule.field); !ok || rule.name == "" || rule.field != "cn" && rule.field != "ou" {
 				return RoleRules{}, badRule(text)
 			}

@@ -76,7 +76,9 @@ func (p *Deployment) losesValue(ctx context.Context, ready *readyService, unset 
 		return false, err
 	}
 	given, isRecorded := use.GetGiven()[ready.spec.Name]
-	if !isRecorded {
+	name := strings.TrimPrefix(unset.Setting, "environment.")
+	endsSecret := hasSecretVariable(ready.before.Spec, name) && !hasSecretVariable(ready.spec, name) // which outlasts its variable
+	if !isRecorded || endsSecret {
 		return differs, nil
 	}
 	return slices.Contains(given.GetNames(), unset.Variable), nil

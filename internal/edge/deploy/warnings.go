@@ -58,7 +58,7 @@ func (p *Deployment) checkConsent() error {
 	return nil
 }
 
-// RequireConsent follows the warnings that need consent. It fails with ErrNeedsConsent unless they are accepted, or the user
+// RequireConsent follows the warnings that need consent. It returns ErrNeedsConsent unless they are accepted, or the user
 // agrees. ask is nil without a terminal.
 func RequireConsent(isAccepted bool, ask func(question string) (bool, error)) error {
 	if isAccepted {

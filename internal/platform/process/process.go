@@ -259,7 +259,7 @@ func readStat(pid int) (stat, error) {
 	if err != nil {
 		return stat{}, ErrNotRunning
 	}
-	_, rest, ok := cutLast(string(data), ") ")
+	_, rest, ok := strings.CutLast(string(data), ") ")
 	fields := strings.Fields(rest)
 	if !ok || len(fields) < 20 {
 		return stat{}, fmt.Errorf("read state of process %d: malformed", pid)
@@ -273,13 +273,6 @@ func readStat(pid int) (stat, error) {
 		return stat{}, fmt.Errorf("read state of process %d: %w", pid, err)
 	}
 	return stat{state: fields[0][0], parent: parent, ticks: ticks, threaded: fields[17] != "0" && fields[17] != "1"}, nil
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	if i := strings.LastIndex(s, sep); i >= 0 {
-		return s[:i], s[i+len(sep):], true
-	}
-	return s, "", false
 }
 
 func inspect(pid int) (Entry, error) {

@@ -71,7 +71,8 @@ func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec, mounts []*api.
 		}
 		text := fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: if it replaces that service, %s",
 			spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget(), advice)
-		warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: isImplicit || t.hasProtectedData(old, was)})
+		needsConsent := isImplicit || t.hasProtectedData(old, was)
+		warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: needsConsent})
 	}
 	return warnings
 }

@@ -182,6 +182,7 @@ func (t *tally) add(o model.Object, sign int64) {
 func (t *tally) addMount(m *api.Mount, suffix string, tasks, sign int64) {
 	switch source := m.GetSource(); {
 	case m.GetType() != api.Mount_VOLUME && !volumespec.IsClusterMount(m) || imagespec.MountedImage(m) != "":
+	case volumespec.IsImplicit(m): // an image's VOLUME does not count with Docker's commands either
 	case source == "" || strings.Contains(source, "{{") || source != volumespec.VolumeOrGroup(m): // each task may get its own
 		t.sum[Volumes] += sign * tasks
 	default:

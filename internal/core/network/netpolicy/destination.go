@@ -46,11 +46,11 @@ func destinationsOf(word string) ([]Destination, error) {
 	ranges, err := rangesOf(word)
 	ports := []Port{{}}
 	if err != nil {
-		at := strings.LastIndexByte(word, ':')
-		if at < 0 {
+		host, portList, hasPorts := strings.CutLast(word, ":")
+		if !hasPorts {
 			return nil, err
 		}
-		to := strings.Trim(word[:at], "[]")
+		to := strings.Trim(host, "[]")
 		more, notRange := rangesOf(to)
 		switch {
 		case to == allWord:
@@ -62,7 +62,7 @@ func destinationsOf(word string) ([]Destination, error) {
 		default:
 			ranges = more
 		}
-		if ports, err = ParsePort(word[at+1:]); err != nil {
+		if ports, err = ParsePort(portList); err != nil {
 			return nil, err
 		}
 	}

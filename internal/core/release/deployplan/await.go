@@ -71,7 +71,7 @@ func (d *decision) routeRefusals() (list []*deployments.Failure) {
 	return list
 }
 
-// closedPorts returns a failure for each service whose running tasks do not listen at the port of a route. No rollout finds
+// closedPorts returns a failure for each service whose running tasks do not listen at a route's port. No rollout finds
 // that if only the label has changed. The release of other services is not blamed, but a repeated deployment fails again.
 func (d *decision) closedPorts() (list []*deployments.Failure) {
 	hasChanges := d.hasChanges()

@@ -35,7 +35,8 @@ const (
 func cleanWarnings(messages []*skepv1.Warning) []*skepv1.Warning {
 	list := warning.FromProto(messages)
 	for i, w := range list {
-		list[i] = warning.Warning{Code: warning.Code(cleanLine(string(w.Code), 64)), Text: cleanText(w.Message(), maxWarning), Protected: w.Protected}
+		code := warning.Code(cleanLine(string(w.Code), 64))
+		list[i] = warning.Warning{Code: code, Text: cleanText(w.Message(), maxWarning), Protected: w.Protected}
 	}
 	list = warning.Union(list)
 	slices.SortStableFunc(list, func(a, b warning.Warning) int { return cmp.Compare(rank(a), rank(b)) })

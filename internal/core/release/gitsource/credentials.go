@@ -12,7 +12,7 @@ import (
 // maxFormerKeys bounds the former deploy keys. SSH servers accept six attempts by default.
 const maxFormerKeys = 3
 
-// SameBranch reports whether two sources read the same branch, so that a token for one also fits the other. was may be nil.
+// SameBranch reports whether two sources read the same branch, so that a token for one fits both. was may be nil.
 func SameBranch(was, s *skepv1.GitSource) bool {
 	return URLWithoutUser(was) == URLWithoutUser(s) && was.GetBranch() == s.GetBranch()
 }
@@ -34,7 +34,7 @@ func ReplaceKey(r *skepv1.GitRecord, seed []byte) {
 	r.KeySeed = seed
 }
 
-// ConcludeTrial ends the trial of a credential if a status, which is about to be stored in the record, has the plan that was
+// ConcludeTrial ends the trial of a credential if a status, which the record is about to get, has the plan that was
 // requested. A token that could not read the branch is dropped.
 func ConcludeTrial(r *skepv1.GitRecord, status *skepv1.GitStatus) {
 	switch plan := status.GetPlan(); {

@@ -40,7 +40,8 @@ func Binds(spec *api.TaskSpec) (list []Bind) {
 // IsWritten reports whether a mount lets a task write data to a path of its node. Logs do not count.
 func IsWritten(m *api.Mount) bool {
 	source := m.GetSource()
-	return m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m) && hostpath.MayHoldData(source) && !hostpath.Within("/var/log", source)
+	isWritable := m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m)
+	return isWritable && hostpath.MayHoldData(source) && !hostpath.Within("/var/log", source)
 }
 
 // Writes reports whether any mount of a task IsWritten.

@@ -20,7 +20,7 @@ func Leaving(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	return isDrained && volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) && !IsIdle(s, record)
 }
 
-// IsIdle reports whether a drain leaves the implicit volumes of a slot behind: scaling has removed the slot, or the node is
+// IsIdle reports whether a drain leaves a slot's implicit volumes behind: scaling has removed the slot, or the node is
 // down, so that its task starts elsewhere. A service whose labels guard its data has no such slots.
 func IsIdle(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	isDown := s.Node(record.GetCurrent().GetNodeId()).GetStatus().GetState() == api.NodeStatus_DOWN

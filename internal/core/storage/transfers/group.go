@@ -103,7 +103,8 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 	task := &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Slot: r.GetSlot(), ServiceId: r.GetServiceId()}
 	here, there := expand(task, s.Node(t.GetFromNodeId())), expand(task, s.Node(t.GetToNodeId()))
 	// The directories of an imported service are copied by hand, before `skep pin`.
-	keepsDirectories := r.GetProtected() && t.GetKind() == skepv1.VolumeTransfer_MOVE && spec.GetAnnotations().GetLabels()[adoptedspec.Label] == ""
+	isAdopted := spec.GetAnnotations().GetLabels()[adoptedspec.Label] != ""
+	keepsDirectories := r.GetProtected() && t.GetKind() == skepv1.VolumeTransfer_MOVE && !isAdopted
 	for i, m := range here {
 		switch {
 		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay(), keepsDirectories && hostdirs.IsWritten(m):

@@ -40,7 +40,7 @@ func MayBePinned(t *api.Task) bool {
 	return volumespec.Stays(a) || t.GetSlot() != 0 && hostdirs.Writes(t.GetSpec()) && !volumespec.OptsOutOfStay(a)
 }
 
-// isOnNetwork reports whether all directories to which a task writes are on network file systems, so that any node will do.
+// isOnNetwork reports whether all directories that a task writes are on network file systems, so that any node will do.
 // A node lists those among its volumes, without an ID.
 func isOnNetwork(t *api.Task, sent []*skepv1.LocalVolume) bool {
 	if volumespec.Stays(t.GetServiceAnnotations()) || !hostdirs.Writes(t.GetSpec()) {

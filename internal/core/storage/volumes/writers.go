@@ -75,7 +75,7 @@ func writerOfSame(m *api.Mount, task *api.TaskSpec) *api.Mount {
 	})
 }
 
-// SecondWriter returns the one of some mounts of a spec that has the data of an existing service, if both look like the same
+// SecondWriter returns the one of a spec's mounts that has the data of an existing service, if both look like the same
 // program: they have the same image repository, or the same name in their stacks. Otherwise it returns nil.
 func SecondWriter(s *store.Snapshot, existing, spec *api.ServiceSpec, mounts []*api.Mount) *api.Mount {
 	m := first(mounts, func(m *api.Mount) bool { return writerOfSame(m, existing.GetTask()) != nil })

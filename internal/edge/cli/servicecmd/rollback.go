@@ -85,7 +85,8 @@ before a migration.`,
 	c.Flags().BoolVar(&r.plan, "plan", false, "show what would change, and change nothing")
 	c.Flags().BoolVar(&r.options.Secrets, "secrets", false, "also restore the values that secrets had")
 	c.Flags().BoolVar(&r.options.Jobs, "jobs", false, "also restore the jobs and migrations of a stack, which runs them")
-	c.Flags().BoolVar(&r.options.KeepReplicas, "keep-replicas", false, "with a revision, keep the number of tasks of services that were scaled")
+	c.Flags().BoolVar(&r.options.KeepReplicas, "keep-replicas", false,
+		"with a revision, keep the number of tasks of services that were scaled")
 	c.Flags().BoolVar(&r.options.Accept, "accept", false, "also return settings that let more clients in, end backups or hide data")
 	c.Flags().BoolVarP(&r.detach, "detach", "d", false, "do not wait until the tasks run")
 	c.Flags().DurationVar(&r.timeout, "timeout", deploy.DefaultTimeout, "give up waiting after this time")

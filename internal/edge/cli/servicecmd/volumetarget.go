@@ -98,7 +98,7 @@ To replace the credentials, run skep secret rotate.`,
 	return c
 }
 
-// prepareTarget lets a target that is added again keep the settings whose flags were omitted. With --all, it checks that the
+// prepareTarget lets a target that is added again keep the settings without a flag. With --all, it checks that the
 // leader would not ignore that.
 func prepareTarget(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget, location string) error {
 	list, err := cmdutil.Call(c.Context(), a, (*skepclient.Client).ListBackupTargets)

@@ -11,7 +11,6 @@ import (
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
-	"github.com/containerd/errdefs/pkg/errgrpc"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -62,15 +61,15 @@ func (p intact) ReaderAt(ctx context.Context, d ocispec.Descriptor) (content.Rea
 func readDigested(r content.ReaderAt, want digest.Digest, to io.Writer) error {
 	verifier := want.Verifier()
 	n, err := io.CopyBuffer(io.MultiWriter(to, verifier), io.NewSectionReader(r, 0, r.Size()), make([]byte, min(r.Size()+1, 1<<20)))
-	switch native := errgrpc.ToNative(err); {
+	switch {
 	case err == nil && n == r.Size() && verifier.Verified():
 		return nil
 	case err == nil:
 		return &damagedError{want, errChanged}
-	case errors.Is(err, io.ErrUnexpectedEOF), errdefs.IsNotFound(native), errdefs.IsOutOfRange(native):
-		return &damagedError{want, native}
+	case errors.Is(err, io.ErrUnexpectedEOF), errdefs.IsNotFound(err), errdefs.IsOutOfRange(err):
+		return &damagedError{want, err}
 	default:
-		return fmt.Errorf("read %s: %w", want, native)
+		return fmt.Errorf("read %s: %w", want, err)
 	}
 }
 
