@@ -275,7 +275,7 @@ first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFirstDay$$' ./e2e/machines
 
-# In Go 1.26, timers that fire on two CPUs in one synctest bubble crash the race detector (golang.org/issue/76691).
+# Timers that fire on two CPUs in one synctest bubble have crashed the race detector (golang.org/issue/76691).
 RACE := -race -cpu 1 -parallel 2
 
 race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector (root); RUN selects tests

@@ -49,7 +49,7 @@ func TestAdoptBuiltImage(t *testing.T) {
 	h.s.Docker(t, "d1", "commit", "--change", "ENV BUILT=earlier", "source", "app-web")
 	h.s.Docker(t, "d1", "rm", "source")
 	h.compose(t, "app", "up", "--detach", "--no-build")
-	h.importing(t, "--project app --stop-source --start", "skep deploy --name app --wait")
+	h.importing(t, "--project app --stop-source --start", "skep deploy --name app")
 	if got := execTask(t, h.s, "m1", "app_web", "echo $BUILT"); got != "earlier" {
 		t.Errorf("the task has the image that was built %s", got)
 	}

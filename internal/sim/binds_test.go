@@ -117,14 +117,14 @@ func TestBindSharerWaitsOutAnOutage(t *testing.T) {
 
 func TestBindDataLeftBehind(t *testing.T) {
 	slow.Skip(t)
-	for _, way := range []string{"`node.hostname==m2`", "`skep volume dismiss db`"} {
+	for _, way := range []string{"`skep volume assign db.1 m2`", "`skep volume dismiss db`"} {
 		dir := t.TempDir()
 		inWorld(t, 163, 2, func(w *world) {
 			w.initSwarm(1)
 			w.unprotect()
 			home, shared := w.machines[1], binding("shared", dir)
 			shared.Labels[volumespec.StayLabel] = "false"
-			id := w.createOn(home, binding("db", dir))
+			w.createOn(home, binding("db", dir))
 			w.createOn(home, shared)
 			w.createOn(home, binding("system", "/proc"))
 			w.createOn(home, binding("remote", dir+"-remote")) // which no node reports as local, like a path on NFS
@@ -133,11 +133,11 @@ func TestBindDataLeftBehind(t *testing.T) {
 			home.start()
 			w.machines[0].halt()
 			w.machines[0].start()
-			w.await("a new leader reports it", time.Minute, w.names(dir, "To use that data, give", way))
+			w.await("a new leader reports it", time.Minute, w.names(dir, "To use that data", way))
 			if strings.Contains(way, "dismiss") {
 				w.check(w.volume("dismiss", "db"))
 			} else {
-				w.check(w.update(id, constrainedTo(home)))
+				w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("db", home), nil))
 				w.await("it returns", time.Minute, w.onlyOn("db", home))
 			}
 			w.staysClear()
@@ -147,7 +147,7 @@ func TestBindDataLeftBehind(t *testing.T) {
 
 func TestBindSharersAreSplit(t *testing.T) {
 	for way, advice := range map[string]string{
-		"constraint": "`node.hostname==m1`", "assign": "`skep volume assign worker.1 m1`",
+		"constraint": "`skep volume assign worker.1 m1`", "assign": "`skep volume assign worker.1 m1`",
 		"dismiss": "`skep volume dismiss worker`", "volume": "`skep scale worker=0`",
 	} {
 		t.Run(way, func(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -122,9 +124,13 @@ func TestWaitReportsTheVerdict(t *testing.T) {
 }
 
 func TestClientErrorsHaveCodes(t *testing.T) {
-	const db = "{services: {db: {image: db, volumes: ['%s:/data']}}, volumes: {data: {}, other: {}}}"
+	const db = "{services: {db: {image: db, environment: {PW: '${PW:-admin}'}}}}"
 	c := newCommandLine(t)
-	c.start(fmt.Sprintf(db, "data"), "-d")()
+	values := filepath.Join(t.TempDir(), "values.env")
+	if err := os.WriteFile(values, []byte("PW=hunter2"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.start(db, "-d", "--env-file", values)()
 	for _, step := range []struct {
 		file, flags string
 		state       deployments.State
@@ -133,7 +139,7 @@ func TestClientErrorsHaveCodes(t *testing.T) {
 		{"services: [", "--unattended --summary=invalid", deployments.Refused, deployments.CodeInvalidFiles},
 		{"services: {web: {build: .}}", "", deployments.BuildFailed, deployments.CodeBuildFailed},
 		{"services: {web: {image: a, deploy: {resources: {limits: {memory: 1k}}}}}", "", deployments.Refused, deployments.CodePlanRefused},
-		{fmt.Sprintf(db, "other"), "--unattended", deployments.Held, deployments.CodeNeedsConsent},
+		{db, "--unattended --detach", deployments.Held, deployments.CodeNeedsConsent},
 	} {
 		out := c.start(step.file, strings.Fields(step.flags)...)()
 		if got := c.summary(); got.GetState() != step.state || got.GetFailure().GetCode() != step.code {

@@ -105,7 +105,7 @@ func TestImportedStackRemembersItsInputs(t *testing.T) {
 			if c.want == "" {
 				return
 			}
-			advice := "`skep deploy --name shop --wait --env-file @/prod.env --profile mail --except seed @/compose.yaml @/prod.yaml`"
+			advice := "`skep deploy --name shop --env-file @/prod.env --profile mail --except seed @/compose.yaml @/prod.yaml`"
 			if name != "another order" && !strings.Contains(text, strings.ReplaceAll(advice, "@", dir)) {
 				t.Errorf("the advice is not for this copy of the project: %s", text)
 			}

@@ -11,7 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
-func TestUnattendedDeploymentDoesNotHideData(t *testing.T) {
+// TestMountsWithoutDataOnlyWarn changes the mounts of a service whose tasks have never run.
+func TestMountsWithoutDataOnlyWarn(t *testing.T) {
 	const file = "{name: shop, services: {%s: {image: db, volumes: [%s]}}, volumes: {data: {}, other: {}}}"
 	s := newTeams(t)
 	s.wantResult(s.run(fmt.Sprintf(file, "db", "'data:/data'"), deploy.Options{}), "")
@@ -26,12 +27,12 @@ func TestUnattendedDeploymentDoesNotHideData(t *testing.T) {
 		{"db", "{type: volume, source: data, target: /data, volume: {subpath: v2}}", warning.MountReplaced},
 		{"db", "'data:/elsewhere'", warning.MountRemoved},
 	} {
-		for _, o := range []deploy.Options{{Unattended: true}, {Unattended: true, Accept: true}, {}} {
+		for _, o := range []deploy.Options{{Unattended: true}, {}} {
 			o.Prune = true
 			d := s.plannedWith(fmt.Sprintf(file, c.service, c.mounts), o)
 			err := d.Check(must[*skepv1.StackPlan](t)(d.Plan(s.as("anna"))), "")
-			if isHeld := deploy.ReasonOf(err) == deployments.NeedsConsent; isHeld != (c.want != "" && o.Unattended && !o.Accept) || !isHeld && err != nil {
-				t.Errorf("%+v, unattended %t, accepted %t: %v", c, o.Unattended, o.Accept, err)
+			if err != nil {
+				t.Errorf("%+v, unattended %t: %v", c, o.Unattended, err)
 			}
 			if c.want != "" && !slices.ContainsFunc(d.Warnings(), func(w warning.Warning) bool { return w.Code == c.want }) {
 				t.Errorf("%+v: got %v", c, d.Warnings())
