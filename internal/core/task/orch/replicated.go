@@ -164,7 +164,7 @@ func (w *work) reliability(s *slot) int {
 		return 0
 	case w.ready(s), slices.ContainsFunc(s.tasks, w.returned):
 		return 1
-	case s.running(), slices.ContainsFunc(s.aside, w.serves):
+	case s.running(), slices.ContainsFunc(s.aside, runsAside):
 		return 2
 	default:
 		return 3
@@ -187,4 +187,9 @@ func (w *work) drop(s *slot) {
 	for _, i := range slices.Concat(s.tasks, s.aside) {
 		w.desire(i, api.TaskState_REMOVE)
 	}
+}
+
+// runsAside reports whether a task that is set aside, such as a canary, runs and is meant to.
+func runsAside(i *item) bool {
+	return !i.gone && i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() == api.TaskState_RUNNING
 }
