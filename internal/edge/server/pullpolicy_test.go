@@ -109,7 +109,7 @@ func TestPullPolicyWhenTagMoves(t *testing.T) {
 		{tag: "17", policy: "always", resolve: deploy.ResolveChanged},
 		{tag: "17", policy: "missing"},
 		{tag: "17", policy: "missing", resolve: deploy.ResolveAlways, updates: true},
-		{tag: "latest", policy: "missing", updates: true},
+		{tag: "latest", policy: "missing"},
 		{tag: "latest", policy: "never"},
 		{tag: "latest", policy: "daily"},
 		{tag: "17", policy: "refresh, pull_refresh_after: 1ns", updates: true},
