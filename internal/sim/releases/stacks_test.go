@@ -34,6 +34,8 @@ func TestFoundStacks(t *testing.T) {
 	slow.Skip(t)
 	playStack(t, 7, 28, map[string]int{}) // the last release that worked was lost with the revisions after it
 	playStack(t, 7, 62, map[string]int{}) // a right password counted as wrong, because it came with a bad image
+
+	playStack(t, 20270108, 66, map[string]int{}) // the verdict came before a later failure rolled the stack back
 }
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
@@ -255,7 +257,11 @@ func (m *team) deploy(r release) error {
 	before := m.observe()
 	err := m.do(args...)
 	m.checkDeployment(before, r, m.checkRecord("deployment", before, err))
-	if err == nil {
+	changesNothing := true // such a deployment adds no revision
+	for name, v := range r {
+		changesNothing = changesNothing && before.services[name].version == v
+	}
+	if err == nil && !changesNothing {
 		m.worked = message
 	}
 	return err
