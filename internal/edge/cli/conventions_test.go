@@ -51,8 +51,8 @@ func unconventional(c *cobra.Command) (faults []string) {
 func TestHabits(t *testing.T) {
 	for _, c := range []struct{ words, flag, want string }{
 		{"deploy -f a.yaml -c b.yaml --dry-run", "plan", "true"},
-		{"deploy --wait=false", "detach", "true"},
-		{"deploy --wait", "detach", "false"},
+		{"deploy -d", "detach", "true"},
+		{"deploy --wait=false", "wait", "false"},
 		{"scale web=2 --wait", "detach", "false"},
 		{"scale web=2 --wait=false", "detach", "true"},
 		{"policy set no-floating-tags --dry-run", "plan", "true"},
