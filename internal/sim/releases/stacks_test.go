@@ -35,7 +35,8 @@ func TestFoundStacks(t *testing.T) {
 	playStack(t, 7, 28, map[string]int{}) // the last release that worked was lost with the revisions after it
 	playStack(t, 7, 62, map[string]int{}) // a right password counted as wrong, because it came with a bad image
 
-	playStack(t, 20270108, 66, map[string]int{}) // the verdict came before a later failure rolled the stack back
+	playStack(t, 20270108, 66, map[string]int{})  // the verdict came before a later failure rolled the stack back
+	playStack(t, 20270108, 159, map[string]int{}) // a return to the spec of the working release made that look incomplete
 }
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {

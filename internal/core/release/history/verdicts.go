@@ -83,9 +83,9 @@ func ran(r *skepv1.Rollout, spec *api.ServiceSpec) bool {
 // WithVerdicts is Of for an existing service, with the revisions of an unproven rollout marked as incomplete.
 func WithVerdicts(s *store.Snapshot, service *api.Service) []Revision {
 	list := Of(s, service.GetId())
-	if current := Current(service, list); current >= 0 && !ran(rollout.CurrentOf(s, service), service.GetSpec()) {
-		for i := range ofTemplate(list[current:]) {
-			list[current+i].Incomplete = true
+	if Current(service, list) == 0 && !ran(rollout.CurrentOf(s, service), service.GetSpec()) { // else it is not recorded yet
+		for i := range ofTemplate(list) {
+			list[i].Incomplete = true
 		}
 	}
 	return list
