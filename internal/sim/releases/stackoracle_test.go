@@ -92,6 +92,7 @@ type revision interface {
 	GetCurrent() bool
 	GetIncomplete() bool
 	GetMessage() string
+	GetWho() string
 }
 
 func (m *team) history(name string) map[uint64]revision {
@@ -244,9 +245,11 @@ func (m *team) checkProtection(hasConsent bool) {
 }
 
 // checkLastWorkingRelease checks that the history has the last deployment that succeeded, unless a rollback has left it.
+// A later revision that has scaled or restarted its services with success may take its place.
 func (m *team) checkLastWorkingRelease() {
 	isListed := slices.ContainsFunc(slices.Collect(maps.Values(m.history(stack))), func(r revision) bool {
-		return strings.HasSuffix(r.GetMessage(), m.worked)
+		hasScaledOrRestarted := r.GetMessage() == "" && r.GetWho() != history.AutomaticRollback && !r.GetIncomplete()
+		return strings.HasSuffix(r.GetMessage(), m.worked) || hasScaledOrRestarted
 	})
 	listed, _ := m.run("history", stack)
 	m.require(m.worked == "" || isListed, "the history has lost %s:\n%s", m.worked, listed)
