@@ -329,10 +329,8 @@ func (p *port) ensure(f *kernel.Switch, ns netns.NsHandle, h *netlink.Handle, x 
 
 // make creates the veth pair. stale, if not nil, is a leftover switch end, which is deleted first.
 func (p *port) make(f *kernel.Switch, ns netns.NsHandle, bridge int, stale netlink.Link) (netlink.Link, error) {
-	if stale != nil {
-		if err := f.Handle.LinkDel(stale); err != nil {
-			return nil, fmt.Errorf("remove stale link: %w", err)
-		}
+	if err := f.Remove(stale); err != nil {
+		return nil, fmt.Errorf("remove stale link: %w", err)
 	}
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU, attrs.MasterIndex, attrs.Flags = portName(p.id, p.overlay.NetworkID), p.mtu, bridge, net.FlagUp

@@ -84,7 +84,8 @@ func (s *Space) Pair(attrs netlink.LinkAttrs, far *Space, name string, hardware 
 	return here, there, nil
 }
 
-// Remove deletes a link, if there is one.
+// Remove deletes a link, if there is one. The kernel may be faster: it deletes a veth link some time after the namespace
+// of its peer has ended.
 func (s *Space) Remove(link netlink.Link) error {
 	if link == nil {
 		return nil

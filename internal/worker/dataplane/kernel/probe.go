@@ -24,7 +24,7 @@ func (f *Switch) EnsureProbeDevice(letters string, like, mtu int) (index, port i
 	}
 	if have, ok := link.(*netlink.Vxlan); link != nil &&
 		(!ok || !have.SrcAddr.Equal(model.SrcAddr) || have.Port != model.Port || have.MTU < mtu) {
-		if err := f.Handle.LinkDel(link); err != nil {
+		if err := f.Remove(link); err != nil {
 			return 0, 0, fmt.Errorf("remove %s: %w", name, err)
 		}
 		link = nil

@@ -176,7 +176,7 @@ func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report
 		if !x.Add(KindLink, "%s: device has the wrong settings", what) {
 			return nil, nil //nolint:nilnil // repairs are disabled
 		}
-		if err := f.Handle.LinkDel(link); err != nil {
+		if err := f.Remove(link); err != nil {
 			return nil, fmt.Errorf("remove %s: %w", want.Name, err)
 		}
 		link = nil
@@ -237,7 +237,7 @@ func (f *Switch) KeepOnly(names map[string]bool, x *Report) error {
 			continue
 		}
 		maps.DeleteFunc(f.Links, func(_ uint32, at Segment) bool { return at.Bridge == index || at.VXLAN == index })
-		errs = append(errs, f.Handle.LinkDel(l))
+		errs = append(errs, f.Remove(l))
 	}
 	return errors.Join(errs...)
 }

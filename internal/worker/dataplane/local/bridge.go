@@ -160,12 +160,12 @@ func (b *Bridge) removeLink() error {
 			errs = append(errs, b.removePort(port))
 		}
 	}
-	return errors.Join(append(errs, b.host.Handle.LinkDel(link))...)
+	return errors.Join(append(errs, b.host.Remove(link))...)
 }
 
 // removePort removes the link to a container that is gone.
 func (b *Bridge) removePort(port netlink.Link) error {
-	if err := b.host.Handle.LinkDel(port); err != nil && !errors.Is(err, syscall.ENODEV) { // the kernel already removed it
+	if err := b.host.Remove(port); err != nil {
 		return fmt.Errorf("remove the link to a container that is gone: %w", err)
 	}
 	return nil

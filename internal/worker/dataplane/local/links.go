@@ -87,7 +87,7 @@ func (b *Bridge) addVeth(l Link, ns netns.NsHandle, mtu int) error {
 	if errors.Is(err, syscall.EEXIST) {
 		// The kernel has not yet reaped the link of the address's last holder.
 		if old, findErr := b.host.Handle.LinkByName(attrs.Name); findErr == nil {
-			if err := b.host.Handle.LinkDel(old); err != nil {
+			if err := b.host.Remove(old); err != nil {
 				return fmt.Errorf("remove stale link: %w", err)
 			}
 		}

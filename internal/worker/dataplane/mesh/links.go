@@ -354,10 +354,7 @@ func (m *Mesh) removeAll(x *kernel.Report) error {
 	if !x.Add(kernel.KindLink, "routing mesh: its links or rules exist without an ingress network") {
 		return nil
 	}
-	var errs []error
-	if link != nil {
-		errs = append(errs, m.host.Handle.LinkDel(link))
-	}
+	errs := []error{m.host.Remove(link)}
 	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
 		errs = append(errs, m.hostRules(f, nil).Remove(m.host.NS))
 	}
