@@ -19,7 +19,7 @@ type invariants struct {
 	started map[string]bool
 	// served is when each server last had a container that clients could reach.
 	served map[string]time.Time
-	// asked is when status was last queried, and reported has the problems that it listed.
+	// asked is when status was last queried, and reported has all the problems that it has listed.
 	asked    time.Time
 	reported []string
 	// noQuorum is when the managers last had no quorum.
@@ -189,7 +189,7 @@ func (a *application) checkStatus() {
 		if manager.call("GET", "/skep/v1/overview", nil, &overview) == nil && len(overview.Problems) == 0 {
 			a.t.Fatalf("true status: %s has served no client since %s, and status reports no problem", name, at.Format(time.TimeOnly))
 		}
-		a.reported = overview.Problems
+		a.reported = append(a.reported, overview.Problems...)
 		return
 	}
 }
