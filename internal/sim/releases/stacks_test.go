@@ -37,6 +37,7 @@ func TestFoundStacks(t *testing.T) {
 
 	playStack(t, 20270108, 66, map[string]int{})  // the verdict came before a later failure rolled the stack back
 	playStack(t, 20270108, 159, map[string]int{}) // a return to the spec of the working release made that look incomplete
+	playStack(t, 20270108, 524, map[string]int{}) // after a rollback that kept a secret, a restore hid the missing migration
 }
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {

@@ -65,12 +65,19 @@ func restoredRelease(s *store.Snapshot, service *api.Service) (release uint64, i
 	case !list[at].IsRollback && rollout.CurrentOf(s, s.Service(service.GetId())).GetKind() != rollout.Rollback:
 		return 0, false
 	}
-	for _, r := range revisions[at+1:] {
-		if !r.AsStack().IsRollback && !r.Incomplete && history.SameRelease(r.AsStack(), list[at]) {
-			return r.StackNumber(), true
+	// A rollback keeps some settings, such as the values of secrets, so its spec may equal none of the earlier ones.
+	for _, isSame := range []func(a, b *api.ServiceSpec) bool{history.SameTasks, sameImage} {
+		for _, r := range revisions[at+1:] {
+			if !r.AsStack().IsRollback && !r.Incomplete && isSame(r.Spec, revisions[at].Spec) {
+				return r.StackNumber(), true
+			}
 		}
 	}
 	return 0, true
+}
+
+func sameImage(a, b *api.ServiceSpec) bool {
+	return a.GetTask().GetContainer().GetImage() == b.GetTask().GetContainer().GetImage()
 }
 
 // changedIn returns the stack revision in which the tasks of a service have last changed in more than a restart.
