@@ -49,7 +49,7 @@ func (c *Client) ListPlaces(ctx context.Context, measure bool) (*skepv1.PlaceLis
 	return call[skepv1.PlaceList](ctx, c, get("/volumes/places", params(map[string]any{"measure": measure})))
 }
 
-// DismissPlaces ends the note about the volumes and directories that have no backup now, and returns them.
+// DismissPlaces ends the report of the volumes and directories that have no backup now, and returns them.
 func (c *Client) DismissPlaces(ctx context.Context) (*skepv1.PlaceList, error) {
 	return call[skepv1.PlaceList](ctx, c, post("/backup/dismiss", nil, new(skepv1.DismissPlacesRequest)))
 }
@@ -57,6 +57,16 @@ func (c *Client) DismissPlaces(ctx context.Context) (*skepv1.PlaceList, error) {
 // DeleteBackups deletes the backups of a service that was removed, and returns their last status.
 func (c *Client) DeleteBackups(ctx context.Context, req *skepv1.DeleteBackupsRequest) (*skepv1.ListBackupStatusResponse, error) {
 	return call[skepv1.ListBackupStatusResponse](ctx, c, post("/backup/delete", nil, req))
+}
+
+// PruneBackups deletes expired backups without making a new one first.
+func (c *Client) PruneBackups(ctx context.Context, req *skepv1.PruneBackupsRequest) (*skepv1.PruneBackupsResponse, error) {
+	return call[skepv1.PruneBackupsResponse](ctx, c, post("/backup/prune", nil, req))
+}
+
+// ClaimBackups begins a new generation of the swarm, which makes it the one that a recovery chooses.
+func (c *Client) ClaimBackups(ctx context.Context) (*skepv1.Generation, error) {
+	return call[skepv1.Generation](ctx, c, post("/backup/claim", nil, new(skepv1.ClaimBackupsRequest)))
 }
 
 // RestoreOptions configures a restore. The addresses, empty ones included, mean the same as in swarm init.

@@ -134,7 +134,8 @@ type PlaceReport_Omission int32
 
 const (
 	// It can be stored.
-	PlaceReport_NONE      PlaceReport_Omission = 0
+	PlaceReport_NONE PlaceReport_Omission = 0
+	// Only a node of 1.2.0 reports this.
 	PlaceReport_TOO_LARGE PlaceReport_Omission = 1
 	PlaceReport_NETWORK   PlaceReport_Omission = 2
 	PlaceReport_MISSING   PlaceReport_Omission = 3
@@ -216,10 +217,12 @@ type Place struct {
 	TestedAt   *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=tested_at,json=testedAt,proto3" json:"tested_at,omitempty"`
 	// True if the last attempt has failed.
 	Failed bool `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Its size, if its node was asked. A node stops counting at the limit for places without a label.
+	// Its size, if its node was asked. A node that runs out of time reports what it has counted.
 	Bytes *uint64 `protobuf:"varint,16,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
 	// For a directory: the other file systems that are mounted below it, which backups leave out.
-	Mounts        []string `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	Mounts []string `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// True if it is not covered, although a target with all or a label asks for that, and no user has dismissed it.
+	Problem       bool `protobuf:"varint,18,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -373,12 +376,19 @@ func (x *Place) GetMounts() []string {
 	return nil
 }
 
+func (x *Place) GetProblem() bool {
+	if x != nil {
+		return x.Problem
+	}
+	return false
+}
+
 // PlaceOrder is a directory or a volume that a node is to back up or to measure.
 type PlaceOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in Place. Only the name of a directory begins with a slash.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// True if it is left out when it is too large, or on a network file system.
+	// True if it is left out when it is on a network file system. A node of 1.2.0 also leaves out more than 50 GiB.
 	Limited bool `protobuf:"varint,2,opt,name=limited,proto3" json:"limited,omitempty"`
 	// For a directory: true if some service can write to it.
 	Written bool `protobuf:"varint,3,opt,name=written,proto3" json:"written,omitempty"`
@@ -460,7 +470,7 @@ type PlaceReport struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Omission PlaceReport_Omission   `protobuf:"varint,2,opt,name=omission,proto3,enum=skep.v1.PlaceReport_Omission" json:"omission,omitempty"`
-	// Only measured for a limited place, or on request.
+	// Only measured on request.
 	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The other file systems that are mounted below a directory. They are left out.
 	Mounts        []string `protobuf:"bytes,4,rep,name=mounts,proto3" json:"mounts,omitempty"`
@@ -663,8 +673,10 @@ func (*DismissPlacesRequest) Descriptor() ([]byte, []int) {
 // DismissedPlaces is the payload of the resource of kind skep.dismissed-places. It lists the places without a backup that
 // status does not note, each as SERVICE:PATH.
 type DismissedPlaces struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keys  []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The places that 1.2.0 has left out because of their size. They are not stored until a label includes them.
+	Oversized     []string `protobuf:"bytes,2,rep,name=oversized,proto3" json:"oversized,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,11 +718,18 @@ func (x *DismissedPlaces) GetKeys() []string {
 	return nil
 }
 
+func (x *DismissedPlaces) GetOversized() []string {
+	if x != nil {
+		return x.Oversized
+	}
+	return nil
+}
+
 var File_skep_v1_places_proto protoreflect.FileDescriptor
 
 const file_skep_v1_places_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/places.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xa9\x05\n" +
+	"\x14skep/v1/places.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xc3\x05\n" +
 	"\x05Place\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12'\n" +
@@ -730,7 +749,8 @@ const file_skep_v1_places_proto_rawDesc = "" +
 	"\ttested_at\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\btestedAt\x12\x16\n" +
 	"\x06failed\x18\x0f \x01(\bR\x06failed\x12\x19\n" +
 	"\x05bytes\x18\x10 \x01(\x04H\x00R\x05bytes\x88\x01\x01\x12\x16\n" +
-	"\x06mounts\x18\x11 \x03(\tR\x06mounts\"J\n" +
+	"\x06mounts\x18\x11 \x03(\tR\x06mounts\x12\x18\n" +
+	"\aproblem\x18\x12 \x01(\bR\aproblem\"J\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06VOLUME\x10\x00\x12\r\n" +
@@ -766,9 +786,10 @@ const file_skep_v1_places_proto_rawDesc = "" +
 	"\tPlaceList\x12&\n" +
 	"\x06places\x18\x01 \x03(\v2\x0e.skep.v1.PlaceR\x06places\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x16\n" +
-	"\x14DismissPlacesRequest\"%\n" +
+	"\x14DismissPlacesRequest\"C\n" +
 	"\x0fDismissedPlaces\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keysB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x1c\n" +
+	"\toversized\x18\x02 \x03(\tR\toversizedB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_places_proto_rawDescOnce sync.Once

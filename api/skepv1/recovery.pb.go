@@ -567,6 +567,8 @@ type RecoverRequest struct {
 	ListenAddr    string `protobuf:"bytes,7,opt,name=listen_addr,json=listenAddr,proto3" json:"listen_addr,omitempty"`
 	AdvertiseAddr string `protobuf:"bytes,8,opt,name=advertise_addr,json=advertiseAddr,proto3" json:"advertise_addr,omitempty"`
 	DataPathAddr  string `protobuf:"bytes,9,opt,name=data_path_addr,json=dataPathAddr,proto3" json:"data_path_addr,omitempty"`
+	// The name of a generation of the swarm, or "first". It is needed if two have written to the target side by side.
+	Generation    string `protobuf:"bytes,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,6 +662,13 @@ func (x *RecoverRequest) GetAdvertiseAddr() string {
 func (x *RecoverRequest) GetDataPathAddr() string {
 	if x != nil {
 		return x.DataPathAddr
+	}
+	return ""
+}
+
+func (x *RecoverRequest) GetGeneration() string {
+	if x != nil {
+		return x.Generation
 	}
 	return ""
 }
@@ -1125,7 +1134,7 @@ const file_skep_v1_recovery_proto_rawDesc = "" +
 	"\x06labels\x18\x03 \x03(\v2\x1d.skep.v1.LostNode.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xae\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xce\x02\n" +
 	"\x0eRecoverRequest\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12&\n" +
 	"\frecovery_key\x18\x02 \x01(\tB\x03\x80\x01\x01R\vrecoveryKey\x12%\n" +
@@ -1136,7 +1145,11 @@ const file_skep_v1_recovery_proto_rawDesc = "" +
 	"\vlisten_addr\x18\a \x01(\tR\n" +
 	"listenAddr\x12%\n" +
 	"\x0eadvertise_addr\x18\b \x01(\tR\radvertiseAddr\x12$\n" +
-	"\x0edata_path_addr\x18\t \x01(\tR\fdataPathAddr\"\xd4\x02\n" +
+	"\x0edata_path_addr\x18\t \x01(\tR\fdataPathAddr\x12\x1e\n" +
+	"\n" +
+	"generation\x18\n" +
+	" \x01(\tR\n" +
+	"generation\"\xd4\x02\n" +
 	"\fRecoveryPlan\x12\x19\n" +
 	"\bswarm_id\x18\x01 \x01(\tR\aswarmId\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12\x18\n" +

@@ -45,7 +45,9 @@ type BackupTarget struct {
 	// Counts the requests of users for one. A request is served by the first attempt that begins after it.
 	SwarmRequests uint64 `protobuf:"varint,9,opt,name=swarm_requests,json=swarmRequests,proto3" json:"swarm_requests,omitempty"`
 	// True if it also stores the data that no label covers, and the images that no registry has. It implies swarm.
-	All           bool `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
+	All bool `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
+	// The last write to it that is known of another generation of this swarm.
+	SecondWriter  *BackupWriter `protobuf:"bytes,11,opt,name=second_writer,json=secondWriter,proto3" json:"second_writer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +152,158 @@ func (x *BackupTarget) GetAll() bool {
 	return false
 }
 
+func (x *BackupTarget) GetSecondWriter() *BackupWriter {
+	if x != nil {
+		return x.SecondWriter
+	}
+	return nil
+}
+
+// BackupWriter is a generation of a swarm, with a time.
+type BackupWriter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in VolumeBackup.
+	Swarm         string                 `protobuf:"bytes,1,opt,name=swarm,proto3" json:"swarm,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupWriter) Reset() {
+	*x = BackupWriter{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupWriter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupWriter) ProtoMessage() {}
+
+func (x *BackupWriter) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupWriter.ProtoReflect.Descriptor instead.
+func (*BackupWriter) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *BackupWriter) GetSwarm() string {
+	if x != nil {
+		return x.Swarm
+	}
+	return ""
+}
+
+func (x *BackupWriter) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+// Generation is the payload of the resource of kind skep.generation. A swarm that was never recovered has none.
+type Generation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When it began, in UTC, as in 20270108-172000.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The generations whose state it continues, each with the time at which it was replaced.
+	Ancestors     []*BackupWriter `protobuf:"bytes,2,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Generation) Reset() {
+	*x = Generation{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Generation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Generation) ProtoMessage() {}
+
+func (x *Generation) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Generation.ProtoReflect.Descriptor instead.
+func (*Generation) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Generation) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Generation) GetAncestors() []*BackupWriter {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+type ClaimBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimBackupsRequest) Reset() {
+	*x = ClaimBackupsRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimBackupsRequest) ProtoMessage() {}
+
+func (x *ClaimBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimBackupsRequest.ProtoReflect.Descriptor instead.
+func (*ClaimBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{3}
+}
+
 type AddBackupTargetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *BackupTarget          `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -159,7 +313,7 @@ type AddBackupTargetRequest struct {
 
 func (x *AddBackupTargetRequest) Reset() {
 	*x = AddBackupTargetRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[1]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -171,7 +325,7 @@ func (x *AddBackupTargetRequest) String() string {
 func (*AddBackupTargetRequest) ProtoMessage() {}
 
 func (x *AddBackupTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[1]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -184,7 +338,7 @@ func (x *AddBackupTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBackupTargetRequest.ProtoReflect.Descriptor instead.
 func (*AddBackupTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AddBackupTargetRequest) GetTarget() *BackupTarget {
@@ -204,7 +358,7 @@ type AddBackupTargetResponse struct {
 
 func (x *AddBackupTargetResponse) Reset() {
 	*x = AddBackupTargetResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[2]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -216,7 +370,7 @@ func (x *AddBackupTargetResponse) String() string {
 func (*AddBackupTargetResponse) ProtoMessage() {}
 
 func (x *AddBackupTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[2]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -229,7 +383,7 @@ func (x *AddBackupTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBackupTargetResponse.ProtoReflect.Descriptor instead.
 func (*AddBackupTargetResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AddBackupTargetResponse) GetWarnings() []string {
@@ -247,7 +401,7 @@ type ListBackupTargetsRequest struct {
 
 func (x *ListBackupTargetsRequest) Reset() {
 	*x = ListBackupTargetsRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[3]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -259,7 +413,7 @@ func (x *ListBackupTargetsRequest) String() string {
 func (*ListBackupTargetsRequest) ProtoMessage() {}
 
 func (x *ListBackupTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[3]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -272,7 +426,7 @@ func (x *ListBackupTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTargetsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{6}
 }
 
 type ListBackupTargetsResponse struct {
@@ -284,7 +438,7 @@ type ListBackupTargetsResponse struct {
 
 func (x *ListBackupTargetsResponse) Reset() {
 	*x = ListBackupTargetsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[4]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +450,7 @@ func (x *ListBackupTargetsResponse) String() string {
 func (*ListBackupTargetsResponse) ProtoMessage() {}
 
 func (x *ListBackupTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[4]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +463,7 @@ func (x *ListBackupTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTargetsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListBackupTargetsResponse) GetTargets() []*BackupTarget {
@@ -327,7 +481,7 @@ type RequestSwarmBackupRequest struct {
 
 func (x *RequestSwarmBackupRequest) Reset() {
 	*x = RequestSwarmBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -339,7 +493,7 @@ func (x *RequestSwarmBackupRequest) String() string {
 func (*RequestSwarmBackupRequest) ProtoMessage() {}
 
 func (x *RequestSwarmBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -352,7 +506,7 @@ func (x *RequestSwarmBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestSwarmBackupRequest.ProtoReflect.Descriptor instead.
 func (*RequestSwarmBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{8}
 }
 
 type RemoveBackupTargetRequest struct {
@@ -364,7 +518,7 @@ type RemoveBackupTargetRequest struct {
 
 func (x *RemoveBackupTargetRequest) Reset() {
 	*x = RemoveBackupTargetRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +530,7 @@ func (x *RemoveBackupTargetRequest) String() string {
 func (*RemoveBackupTargetRequest) ProtoMessage() {}
 
 func (x *RemoveBackupTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +543,7 @@ func (x *RemoveBackupTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBackupTargetRequest.ProtoReflect.Descriptor instead.
 func (*RemoveBackupTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveBackupTargetRequest) GetName() string {
@@ -433,7 +587,7 @@ type BackupStatus struct {
 	TestingSince *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=testing_since,json=testingSince,proto3" json:"testing_since,omitempty"`
 	// What the next backup or test waits for. It is not stored.
 	Waiting string `protobuf:"bytes,18,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// True for the backups that a target with all makes of what labels leave out. They may have the data of several slots.
+	// True if the repository is below all/, and not below volumes/. Either may have the data of several slots.
 	All bool `protobuf:"varint,19,opt,name=all,proto3" json:"all,omitempty"`
 	// Since when the service of the slot is gone. It is only set on a target with all.
 	RemovedAt     *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=removed_at,json=removedAt,proto3" json:"removed_at,omitempty"`
@@ -443,7 +597,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +609,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +622,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupStatus) GetSlot() *Slot {
@@ -640,14 +794,16 @@ type BackupResult struct {
 	Directories []string       `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
 	Places      []*PlaceReport `protobuf:"bytes,16,rep,name=places,proto3" json:"places,omitempty"`
 	// For a restore test: true if the backup was read and verified, but not unpacked.
-	OnlyVerified  bool `protobuf:"varint,17,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
+	OnlyVerified bool `protobuf:"varint,17,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
+	// True if a retry would fail in the same way: a pause cannot fit into its limit, or the test command has failed.
+	Final         bool `protobuf:"varint,18,opt,name=final,proto3" json:"final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupResult) Reset() {
 	*x = BackupResult{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +815,7 @@ func (x *BackupResult) String() string {
 func (*BackupResult) ProtoMessage() {}
 
 func (x *BackupResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +828,7 @@ func (x *BackupResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResult.ProtoReflect.Descriptor instead.
 func (*BackupResult) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BackupResult) GetNumber() uint64 {
@@ -794,6 +950,13 @@ func (x *BackupResult) GetOnlyVerified() bool {
 	return false
 }
 
+func (x *BackupResult) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
+}
+
 // VolumeBackup is one snapshot in a repository.
 type VolumeBackup struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -808,9 +971,10 @@ type VolumeBackup struct {
 	SizeAccepted bool `protobuf:"varint,6,opt,name=size_accepted,json=sizeAccepted,proto3" json:"size_accepted,omitempty"`
 	// True for the newest backup that passed a restore test.
 	Tested bool `protobuf:"varint,7,opt,name=tested,proto3" json:"tested,omitempty"`
-	// The ID of the swarm that made it; empty if a version before 0.19.0 did.
+	// The ID of the swarm that made it, followed by a dot and its generation unless that is the first. It is empty if a
+	// version before 0.19.0 did.
 	Swarm string `protobuf:"bytes,8,opt,name=swarm,proto3" json:"swarm,omitempty"`
-	// True if that is not this swarm.
+	// True if that is neither this swarm, nor an ancestor before it was replaced.
 	Foreign bool `protobuf:"varint,9,opt,name=foreign,proto3" json:"foreign,omitempty"`
 	// True for the last backup that this swarm has recorded.
 	Recorded bool `protobuf:"varint,10,opt,name=recorded,proto3" json:"recorded,omitempty"`
@@ -823,14 +987,18 @@ type VolumeBackup struct {
 	// The slot that has made them, as SERVICE.SLOT; empty if the user may not see it.
 	Successor string `protobuf:"bytes,14,opt,name=successor,proto3" json:"successor,omitempty"`
 	// The paths of the directories and files of the node.
-	Directories   []string `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Directories []string `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
+	// The disk space that each volume and directory used; 0 for an image's VOLUME. Empty if a version before 1.3.0 made it.
+	Sizes map[string]uint64 `protobuf:"bytes,16,rep,name=sizes,proto3" json:"sizes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// True if it is foreign, and an earlier generation of this swarm made it.
+	EarlierGeneration bool `protobuf:"varint,17,opt,name=earlier_generation,json=earlierGeneration,proto3" json:"earlier_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *VolumeBackup) Reset() {
 	*x = VolumeBackup{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +1010,7 @@ func (x *VolumeBackup) String() string {
 func (*VolumeBackup) ProtoMessage() {}
 
 func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +1023,7 @@ func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeBackup.ProtoReflect.Descriptor instead.
 func (*VolumeBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VolumeBackup) GetSnapshot() string {
@@ -963,6 +1131,20 @@ func (x *VolumeBackup) GetDirectories() []string {
 	return nil
 }
 
+func (x *VolumeBackup) GetSizes() map[string]uint64 {
+	if x != nil {
+		return x.Sizes
+	}
+	return nil
+}
+
+func (x *VolumeBackup) GetEarlierGeneration() bool {
+	if x != nil {
+		return x.EarlierGeneration
+	}
+	return false
+}
+
 type RequestBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in VolumeSelector.
@@ -976,7 +1158,7 @@ type RequestBackupRequest struct {
 
 func (x *RequestBackupRequest) Reset() {
 	*x = RequestBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1170,7 @@ func (x *RequestBackupRequest) String() string {
 func (*RequestBackupRequest) ProtoMessage() {}
 
 func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1183,7 @@ func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestBackupRequest.ProtoReflect.Descriptor instead.
 func (*RequestBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RequestBackupRequest) GetName() string {
@@ -1033,7 +1215,7 @@ type RequestAllBackupsRequest struct {
 
 func (x *RequestAllBackupsRequest) Reset() {
 	*x = RequestAllBackupsRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1227,7 @@ func (x *RequestAllBackupsRequest) String() string {
 func (*RequestAllBackupsRequest) ProtoMessage() {}
 
 func (x *RequestAllBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1240,7 @@ func (x *RequestAllBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestAllBackupsRequest.ProtoReflect.Descriptor instead.
 func (*RequestAllBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
 }
 
 type RequestAllBackupsResponse struct {
@@ -1073,7 +1255,7 @@ type RequestAllBackupsResponse struct {
 
 func (x *RequestAllBackupsResponse) Reset() {
 	*x = RequestAllBackupsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1267,7 @@ func (x *RequestAllBackupsResponse) String() string {
 func (*RequestAllBackupsResponse) ProtoMessage() {}
 
 func (x *RequestAllBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1280,7 @@ func (x *RequestAllBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestAllBackupsResponse.ProtoReflect.Descriptor instead.
 func (*RequestAllBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RequestAllBackupsResponse) GetRequested() []*BackupStatus {
@@ -1127,7 +1309,7 @@ type DeleteBackupsRequest struct {
 
 func (x *DeleteBackupsRequest) Reset() {
 	*x = DeleteBackupsRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1321,7 @@ func (x *DeleteBackupsRequest) String() string {
 func (*DeleteBackupsRequest) ProtoMessage() {}
 
 func (x *DeleteBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1334,7 @@ func (x *DeleteBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteBackupsRequest) GetService() string {
@@ -1169,6 +1351,192 @@ func (x *DeleteBackupsRequest) GetDryRun() bool {
 	return false
 }
 
+type PruneBackupsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The services whose backups are pruned; empty for all that exist.
+	Services []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	// As in the label skep.backup.keep, whose value it replaces; empty for that value.
+	Keep string `protobuf:"bytes,2,opt,name=keep,proto3" json:"keep,omitempty"`
+	// If true, nothing is deleted.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PruneBackupsRequest) Reset() {
+	*x = PruneBackupsRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PruneBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PruneBackupsRequest) ProtoMessage() {}
+
+func (x *PruneBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PruneBackupsRequest.ProtoReflect.Descriptor instead.
+func (*PruneBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *PruneBackupsRequest) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *PruneBackupsRequest) GetKeep() string {
+	if x != nil {
+		return x.Keep
+	}
+	return ""
+}
+
+func (x *PruneBackupsRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type PruneBackupsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repositories  []*PrunedRepository    `protobuf:"bytes,1,rep,name=repositories,proto3" json:"repositories,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PruneBackupsResponse) Reset() {
+	*x = PruneBackupsResponse{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PruneBackupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PruneBackupsResponse) ProtoMessage() {}
+
+func (x *PruneBackupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PruneBackupsResponse.ProtoReflect.Descriptor instead.
+func (*PruneBackupsResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *PruneBackupsResponse) GetRepositories() []*PrunedRepository {
+	if x != nil {
+		return x.Repositories
+	}
+	return nil
+}
+
+type PrunedRepository struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Target string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	// Its path below the target.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The backups that have expired, oldest first, and the number of those that stay.
+	Expired []*VolumeBackup `protobuf:"bytes,3,rep,name=expired,proto3" json:"expired,omitempty"`
+	Kept    uint32          `protobuf:"varint,4,opt,name=kept,proto3" json:"kept,omitempty"`
+	// Why it was not pruned.
+	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrunedRepository) Reset() {
+	*x = PrunedRepository{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrunedRepository) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrunedRepository) ProtoMessage() {}
+
+func (x *PrunedRepository) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrunedRepository.ProtoReflect.Descriptor instead.
+func (*PrunedRepository) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *PrunedRepository) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *PrunedRepository) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *PrunedRepository) GetExpired() []*VolumeBackup {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
+}
+
+func (x *PrunedRepository) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *PrunedRepository) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type CancelBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in VolumeSelector.
@@ -1179,7 +1547,7 @@ type CancelBackupRequest struct {
 
 func (x *CancelBackupRequest) Reset() {
 	*x = CancelBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1559,7 @@ func (x *CancelBackupRequest) String() string {
 func (*CancelBackupRequest) ProtoMessage() {}
 
 func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1572,7 @@ func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupRequest.ProtoReflect.Descriptor instead.
 func (*CancelBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelBackupRequest) GetName() string {
@@ -1225,7 +1593,7 @@ type CancelBackupResponse struct {
 
 func (x *CancelBackupResponse) Reset() {
 	*x = CancelBackupResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1605,7 @@ func (x *CancelBackupResponse) String() string {
 func (*CancelBackupResponse) ProtoMessage() {}
 
 func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1618,7 @@ func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupResponse.ProtoReflect.Descriptor instead.
 func (*CancelBackupResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CancelBackupResponse) GetSlot() *Slot {
@@ -1275,7 +1643,7 @@ type ListBackupStatusRequest struct {
 
 func (x *ListBackupStatusRequest) Reset() {
 	*x = ListBackupStatusRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1655,7 @@ func (x *ListBackupStatusRequest) String() string {
 func (*ListBackupStatusRequest) ProtoMessage() {}
 
 func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1668,7 @@ func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{22}
 }
 
 type ListBackupStatusResponse struct {
@@ -1312,7 +1680,7 @@ type ListBackupStatusResponse struct {
 
 func (x *ListBackupStatusResponse) Reset() {
 	*x = ListBackupStatusResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1692,7 @@ func (x *ListBackupStatusResponse) String() string {
 func (*ListBackupStatusResponse) ProtoMessage() {}
 
 func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1705,7 @@ func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListBackupStatusResponse) GetSlots() []*BackupStatus {
@@ -1362,7 +1730,7 @@ type BackupSelector struct {
 
 func (x *BackupSelector) Reset() {
 	*x = BackupSelector{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1742,7 @@ func (x *BackupSelector) String() string {
 func (*BackupSelector) ProtoMessage() {}
 
 func (x *BackupSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1755,7 @@ func (x *BackupSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSelector.ProtoReflect.Descriptor instead.
 func (*BackupSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BackupSelector) GetName() string {
@@ -1434,7 +1802,7 @@ type ListVolumeBackupsResponse struct {
 
 func (x *ListVolumeBackupsResponse) Reset() {
 	*x = ListVolumeBackupsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1814,7 @@ func (x *ListVolumeBackupsResponse) String() string {
 func (*ListVolumeBackupsResponse) ProtoMessage() {}
 
 func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1827,7 @@ func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVolumeBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListVolumeBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListVolumeBackupsResponse) GetSlot() *Slot {
@@ -1509,7 +1877,7 @@ type RestoredState struct {
 
 func (x *RestoredState) Reset() {
 	*x = RestoredState{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1889,7 @@ func (x *RestoredState) String() string {
 func (*RestoredState) ProtoMessage() {}
 
 func (x *RestoredState) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1902,7 @@ func (x *RestoredState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredState.ProtoReflect.Descriptor instead.
 func (*RestoredState) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RestoredState) GetSavedAt() *timestamppb.Timestamp {
@@ -1569,7 +1937,7 @@ type RestoreVolumeRequest struct {
 
 func (x *RestoreVolumeRequest) Reset() {
 	*x = RestoreVolumeRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1949,7 @@ func (x *RestoreVolumeRequest) String() string {
 func (*RestoreVolumeRequest) ProtoMessage() {}
 
 func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1962,7 @@ func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RestoreVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RestoreVolumeRequest) GetBackup() *BackupSelector {
@@ -1648,7 +2016,7 @@ type DumpPart struct {
 
 func (x *DumpPart) Reset() {
 	*x = DumpPart{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +2028,7 @@ func (x *DumpPart) String() string {
 func (*DumpPart) ProtoMessage() {}
 
 func (x *DumpPart) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +2041,7 @@ func (x *DumpPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpPart.ProtoReflect.Descriptor instead.
 func (*DumpPart) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DumpPart) GetData() []byte {
@@ -1700,7 +2068,7 @@ type VolumeOverview struct {
 
 func (x *VolumeOverview) Reset() {
 	*x = VolumeOverview{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +2080,7 @@ func (x *VolumeOverview) String() string {
 func (*VolumeOverview) ProtoMessage() {}
 
 func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +2093,7 @@ func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeOverview.ProtoReflect.Descriptor instead.
 func (*VolumeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *VolumeOverview) GetSlots() []*SlotVolumes {
@@ -1781,7 +2149,7 @@ var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x16skep/v1/recovery.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xed\x02\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x16skep/v1/recovery.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xa9\x03\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
@@ -1794,7 +2162,16 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\fswarm_inputs\x18\b \x01(\tR\vswarmInputs\x12%\n" +
 	"\x0eswarm_requests\x18\t \x01(\x04R\rswarmRequests\x12\x10\n" +
 	"\x03all\x18\n" +
-	" \x01(\bR\x03all\"G\n" +
+	" \x01(\bR\x03all\x12:\n" +
+	"\rsecond_writer\x18\v \x01(\v2\x15.skep.v1.BackupWriterR\fsecondWriter\"T\n" +
+	"\fBackupWriter\x12\x14\n" +
+	"\x05swarm\x18\x01 \x01(\tR\x05swarm\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"U\n" +
+	"\n" +
+	"Generation\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
+	"\tancestors\x18\x02 \x03(\v2\x15.skep.v1.BackupWriterR\tancestors\"\x15\n" +
+	"\x13ClaimBackupsRequest\"G\n" +
 	"\x16AddBackupTargetRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.BackupTargetR\x06target\"5\n" +
 	"\x17AddBackupTargetResponse\x12\x1a\n" +
@@ -1829,7 +2206,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\awaiting\x18\x12 \x01(\tR\awaiting\x12\x10\n" +
 	"\x03all\x18\x13 \x01(\bR\x03all\x129\n" +
 	"\n" +
-	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\xb1\x04\n" +
+	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\xc7\x04\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1849,7 +2226,8 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x06output\x18\x0e \x01(\tB\x03\x80\x01\x01R\x06output\x12 \n" +
 	"\vdirectories\x18\x0f \x03(\tR\vdirectories\x12,\n" +
 	"\x06places\x18\x10 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\x12#\n" +
-	"\ronly_verified\x18\x11 \x01(\bR\fonlyVerified\"\xcb\x03\n" +
+	"\ronly_verified\x18\x11 \x01(\bR\fonlyVerified\x12\x14\n" +
+	"\x05final\x18\x12 \x01(\bR\x05final\"\xec\x04\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1869,7 +2247,13 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"superseded\x18\r \x01(\bR\n" +
 	"superseded\x12\x1c\n" +
 	"\tsuccessor\x18\x0e \x01(\tR\tsuccessor\x12 \n" +
-	"\vdirectories\x18\x0f \x03(\tR\vdirectories\"_\n" +
+	"\vdirectories\x18\x0f \x03(\tR\vdirectories\x126\n" +
+	"\x05sizes\x18\x10 \x03(\v2 .skep.v1.VolumeBackup.SizesEntryR\x05sizes\x12-\n" +
+	"\x12earlier_generation\x18\x11 \x01(\bR\x11earlierGeneration\x1a8\n" +
+	"\n" +
+	"SizesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +
@@ -1881,7 +2265,19 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x06errors\x18\x02 \x03(\tR\x06errors\"I\n" +
 	"\x14DeleteBackupsRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\")\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"^\n" +
+	"\x13PruneBackupsRequest\x12\x1a\n" +
+	"\bservices\x18\x01 \x03(\tR\bservices\x12\x12\n" +
+	"\x04keep\x18\x02 \x01(\tR\x04keep\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"U\n" +
+	"\x14PruneBackupsResponse\x12=\n" +
+	"\frepositories\x18\x01 \x03(\v2\x19.skep.v1.PrunedRepositoryR\frepositories\"\x99\x01\n" +
+	"\x10PrunedRepository\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12/\n" +
+	"\aexpired\x18\x03 \x03(\v2\x15.skep.v1.VolumeBackupR\aexpired\x12\x12\n" +
+	"\x04kept\x18\x04 \x01(\rR\x04kept\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\")\n" +
 	"\x13CancelBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x14CancelBackupResponse\x12!\n" +
@@ -1921,7 +2317,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
 	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12&\n" +
-	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\x8c\x0e\n" +
+	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\xce\x0f\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12n\n" +
@@ -1943,6 +2339,10 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\rDismissPlaces\x12\x1d.skep.v1.DismissPlacesRequest\x1a\x12.skep.v1.PlaceList\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12j\n" +
 	"\rDeleteBackups\x12\x1d.skep.v1.DeleteBackupsRequest\x1a!.skep.v1.ListBackupStatusResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12d\n" +
+	"\fPruneBackups\x12\x1c.skep.v1.PruneBackupsRequest\x1a\x1d.skep.v1.PruneBackupsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12Z\n" +
+	"\fClaimBackups\x12\x1c.skep.v1.ClaimBackupsRequest\x1a\x13.skep.v1.Generation\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12f\n" +
 	"\x10ContinueRecovery\x12 .skep.v1.ContinueRecoveryRequest\x1a\x17.skep.v1.RecoveryReport\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12a\n" +
@@ -1971,124 +2371,141 @@ func file_skep_v1_volumebackups_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumebackups_proto_rawDescData
 }
 
-var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupTarget)(nil),              // 0: skep.v1.BackupTarget
-	(*AddBackupTargetRequest)(nil),    // 1: skep.v1.AddBackupTargetRequest
-	(*AddBackupTargetResponse)(nil),   // 2: skep.v1.AddBackupTargetResponse
-	(*ListBackupTargetsRequest)(nil),  // 3: skep.v1.ListBackupTargetsRequest
-	(*ListBackupTargetsResponse)(nil), // 4: skep.v1.ListBackupTargetsResponse
-	(*RequestSwarmBackupRequest)(nil), // 5: skep.v1.RequestSwarmBackupRequest
-	(*RemoveBackupTargetRequest)(nil), // 6: skep.v1.RemoveBackupTargetRequest
-	(*BackupStatus)(nil),              // 7: skep.v1.BackupStatus
-	(*BackupResult)(nil),              // 8: skep.v1.BackupResult
-	(*VolumeBackup)(nil),              // 9: skep.v1.VolumeBackup
-	(*RequestBackupRequest)(nil),      // 10: skep.v1.RequestBackupRequest
-	(*RequestAllBackupsRequest)(nil),  // 11: skep.v1.RequestAllBackupsRequest
-	(*RequestAllBackupsResponse)(nil), // 12: skep.v1.RequestAllBackupsResponse
-	(*DeleteBackupsRequest)(nil),      // 13: skep.v1.DeleteBackupsRequest
-	(*CancelBackupRequest)(nil),       // 14: skep.v1.CancelBackupRequest
-	(*CancelBackupResponse)(nil),      // 15: skep.v1.CancelBackupResponse
-	(*ListBackupStatusRequest)(nil),   // 16: skep.v1.ListBackupStatusRequest
-	(*ListBackupStatusResponse)(nil),  // 17: skep.v1.ListBackupStatusResponse
-	(*BackupSelector)(nil),            // 18: skep.v1.BackupSelector
-	(*ListVolumeBackupsResponse)(nil), // 19: skep.v1.ListVolumeBackupsResponse
-	(*RestoredState)(nil),             // 20: skep.v1.RestoredState
-	(*RestoreVolumeRequest)(nil),      // 21: skep.v1.RestoreVolumeRequest
-	(*DumpPart)(nil),                  // 22: skep.v1.DumpPart
-	(*VolumeOverview)(nil),            // 23: skep.v1.VolumeOverview
-	(*timestamppb.Timestamp)(nil),     // 24: google.protobuf.Timestamp
-	(*Slot)(nil),                      // 25: skep.v1.Slot
-	(*PlaceReport)(nil),               // 26: skep.v1.PlaceReport
-	(*SlotVolumes)(nil),               // 27: skep.v1.SlotVolumes
-	(*NodeVolume)(nil),                // 28: skep.v1.NodeVolume
-	(*VolumeTransfer)(nil),            // 29: skep.v1.VolumeTransfer
-	(*ListedCopy)(nil),                // 30: skep.v1.ListedCopy
-	(*Place)(nil),                     // 31: skep.v1.Place
-	(*ListPlacesRequest)(nil),         // 32: skep.v1.ListPlacesRequest
-	(*DismissPlacesRequest)(nil),      // 33: skep.v1.DismissPlacesRequest
-	(*ContinueRecoveryRequest)(nil),   // 34: skep.v1.ContinueRecoveryRequest
-	(*SkipRestoreRequest)(nil),        // 35: skep.v1.SkipRestoreRequest
-	(*PlaceList)(nil),                 // 36: skep.v1.PlaceList
-	(*RecoveryReport)(nil),            // 37: skep.v1.RecoveryReport
-	(*SkipRestoreResponse)(nil),       // 38: skep.v1.SkipRestoreResponse
+	(*BackupWriter)(nil),              // 1: skep.v1.BackupWriter
+	(*Generation)(nil),                // 2: skep.v1.Generation
+	(*ClaimBackupsRequest)(nil),       // 3: skep.v1.ClaimBackupsRequest
+	(*AddBackupTargetRequest)(nil),    // 4: skep.v1.AddBackupTargetRequest
+	(*AddBackupTargetResponse)(nil),   // 5: skep.v1.AddBackupTargetResponse
+	(*ListBackupTargetsRequest)(nil),  // 6: skep.v1.ListBackupTargetsRequest
+	(*ListBackupTargetsResponse)(nil), // 7: skep.v1.ListBackupTargetsResponse
+	(*RequestSwarmBackupRequest)(nil), // 8: skep.v1.RequestSwarmBackupRequest
+	(*RemoveBackupTargetRequest)(nil), // 9: skep.v1.RemoveBackupTargetRequest
+	(*BackupStatus)(nil),              // 10: skep.v1.BackupStatus
+	(*BackupResult)(nil),              // 11: skep.v1.BackupResult
+	(*VolumeBackup)(nil),              // 12: skep.v1.VolumeBackup
+	(*RequestBackupRequest)(nil),      // 13: skep.v1.RequestBackupRequest
+	(*RequestAllBackupsRequest)(nil),  // 14: skep.v1.RequestAllBackupsRequest
+	(*RequestAllBackupsResponse)(nil), // 15: skep.v1.RequestAllBackupsResponse
+	(*DeleteBackupsRequest)(nil),      // 16: skep.v1.DeleteBackupsRequest
+	(*PruneBackupsRequest)(nil),       // 17: skep.v1.PruneBackupsRequest
+	(*PruneBackupsResponse)(nil),      // 18: skep.v1.PruneBackupsResponse
+	(*PrunedRepository)(nil),          // 19: skep.v1.PrunedRepository
+	(*CancelBackupRequest)(nil),       // 20: skep.v1.CancelBackupRequest
+	(*CancelBackupResponse)(nil),      // 21: skep.v1.CancelBackupResponse
+	(*ListBackupStatusRequest)(nil),   // 22: skep.v1.ListBackupStatusRequest
+	(*ListBackupStatusResponse)(nil),  // 23: skep.v1.ListBackupStatusResponse
+	(*BackupSelector)(nil),            // 24: skep.v1.BackupSelector
+	(*ListVolumeBackupsResponse)(nil), // 25: skep.v1.ListVolumeBackupsResponse
+	(*RestoredState)(nil),             // 26: skep.v1.RestoredState
+	(*RestoreVolumeRequest)(nil),      // 27: skep.v1.RestoreVolumeRequest
+	(*DumpPart)(nil),                  // 28: skep.v1.DumpPart
+	(*VolumeOverview)(nil),            // 29: skep.v1.VolumeOverview
+	nil,                               // 30: skep.v1.VolumeBackup.SizesEntry
+	(*timestamppb.Timestamp)(nil),     // 31: google.protobuf.Timestamp
+	(*Slot)(nil),                      // 32: skep.v1.Slot
+	(*PlaceReport)(nil),               // 33: skep.v1.PlaceReport
+	(*SlotVolumes)(nil),               // 34: skep.v1.SlotVolumes
+	(*NodeVolume)(nil),                // 35: skep.v1.NodeVolume
+	(*VolumeTransfer)(nil),            // 36: skep.v1.VolumeTransfer
+	(*ListedCopy)(nil),                // 37: skep.v1.ListedCopy
+	(*Place)(nil),                     // 38: skep.v1.Place
+	(*ListPlacesRequest)(nil),         // 39: skep.v1.ListPlacesRequest
+	(*DismissPlacesRequest)(nil),      // 40: skep.v1.DismissPlacesRequest
+	(*ContinueRecoveryRequest)(nil),   // 41: skep.v1.ContinueRecoveryRequest
+	(*SkipRestoreRequest)(nil),        // 42: skep.v1.SkipRestoreRequest
+	(*PlaceList)(nil),                 // 43: skep.v1.PlaceList
+	(*RecoveryReport)(nil),            // 44: skep.v1.RecoveryReport
+	(*SkipRestoreResponse)(nil),       // 45: skep.v1.SkipRestoreResponse
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
-	8,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
-	24, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
-	0,  // 2: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
-	0,  // 3: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
-	25, // 4: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
-	24, // 5: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
-	8,  // 6: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
-	8,  // 7: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
-	8,  // 8: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
-	8,  // 9: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
-	24, // 10: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
-	24, // 11: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
-	8,  // 12: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
-	8,  // 13: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
-	24, // 14: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
-	24, // 15: skep.v1.BackupStatus.removed_at:type_name -> google.protobuf.Timestamp
-	24, // 16: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	24, // 17: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	26, // 18: skep.v1.BackupResult.places:type_name -> skep.v1.PlaceReport
-	24, // 19: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	7,  // 20: skep.v1.RequestAllBackupsResponse.requested:type_name -> skep.v1.BackupStatus
-	25, // 21: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
-	7,  // 22: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	24, // 23: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	25, // 24: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	9,  // 25: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	20, // 26: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
-	24, // 27: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
-	24, // 28: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
-	18, // 29: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	27, // 30: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	28, // 31: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	29, // 32: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	7,  // 33: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	30, // 34: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
-	31, // 35: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
-	1,  // 36: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	1,  // 37: skep.v1.VolumeBackups.MoveBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 38: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	6,  // 39: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	5,  // 40: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
-	10, // 41: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	11, // 42: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
-	32, // 43: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
-	33, // 44: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
-	13, // 45: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
-	34, // 46: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
-	35, // 47: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
-	14, // 48: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	16, // 49: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	18, // 50: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	21, // 51: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	18, // 52: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 53: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	2,  // 54: skep.v1.VolumeBackups.MoveBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 55: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 56: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	4,  // 57: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
-	7,  // 58: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	12, // 59: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
-	36, // 60: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
-	36, // 61: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
-	17, // 62: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
-	37, // 63: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
-	38, // 64: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
-	15, // 65: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	17, // 66: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	19, // 67: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	29, // 68: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	22, // 69: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	53, // [53:70] is the sub-list for method output_type
-	36, // [36:53] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	11, // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
+	31, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
+	1,  // 2: skep.v1.BackupTarget.second_writer:type_name -> skep.v1.BackupWriter
+	31, // 3: skep.v1.BackupWriter.time:type_name -> google.protobuf.Timestamp
+	1,  // 4: skep.v1.Generation.ancestors:type_name -> skep.v1.BackupWriter
+	0,  // 5: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
+	0,  // 6: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
+	32, // 7: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
+	31, // 8: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
+	11, // 9: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
+	11, // 10: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
+	11, // 11: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
+	11, // 12: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
+	31, // 13: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
+	31, // 14: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
+	11, // 15: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
+	11, // 16: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
+	31, // 17: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
+	31, // 18: skep.v1.BackupStatus.removed_at:type_name -> google.protobuf.Timestamp
+	31, // 19: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	31, // 20: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	33, // 21: skep.v1.BackupResult.places:type_name -> skep.v1.PlaceReport
+	31, // 22: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	30, // 23: skep.v1.VolumeBackup.sizes:type_name -> skep.v1.VolumeBackup.SizesEntry
+	10, // 24: skep.v1.RequestAllBackupsResponse.requested:type_name -> skep.v1.BackupStatus
+	19, // 25: skep.v1.PruneBackupsResponse.repositories:type_name -> skep.v1.PrunedRepository
+	12, // 26: skep.v1.PrunedRepository.expired:type_name -> skep.v1.VolumeBackup
+	32, // 27: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
+	10, // 28: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	31, // 29: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	32, // 30: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	12, // 31: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	26, // 32: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
+	31, // 33: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
+	31, // 34: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
+	24, // 35: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	34, // 36: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	35, // 37: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	36, // 38: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	10, // 39: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	37, // 40: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
+	38, // 41: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
+	4,  // 42: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	4,  // 43: skep.v1.VolumeBackups.MoveBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	6,  // 44: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	9,  // 45: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	8,  // 46: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
+	13, // 47: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	14, // 48: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
+	39, // 49: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
+	40, // 50: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
+	16, // 51: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
+	17, // 52: skep.v1.VolumeBackups.PruneBackups:input_type -> skep.v1.PruneBackupsRequest
+	3,  // 53: skep.v1.VolumeBackups.ClaimBackups:input_type -> skep.v1.ClaimBackupsRequest
+	41, // 54: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
+	42, // 55: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
+	20, // 56: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	22, // 57: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	24, // 58: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	27, // 59: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	24, // 60: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	5,  // 61: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	5,  // 62: skep.v1.VolumeBackups.MoveBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	7,  // 63: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 64: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	7,  // 65: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	10, // 66: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	15, // 67: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
+	43, // 68: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
+	43, // 69: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
+	23, // 70: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
+	18, // 71: skep.v1.VolumeBackups.PruneBackups:output_type -> skep.v1.PruneBackupsResponse
+	2,  // 72: skep.v1.VolumeBackups.ClaimBackups:output_type -> skep.v1.Generation
+	44, // 73: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
+	45, // 74: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
+	21, // 75: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	23, // 76: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	25, // 77: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	36, // 78: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	28, // 79: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	61, // [61:80] is the sub-list for method output_type
+	42, // [42:61] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }
@@ -2107,7 +2524,7 @@ func file_skep_v1_volumebackups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumebackups_proto_rawDesc), len(file_skep_v1_volumebackups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,8 @@ const (
 	VolumeBackups_ListPlaces_FullMethodName         = "/skep.v1.VolumeBackups/ListPlaces"
 	VolumeBackups_DismissPlaces_FullMethodName      = "/skep.v1.VolumeBackups/DismissPlaces"
 	VolumeBackups_DeleteBackups_FullMethodName      = "/skep.v1.VolumeBackups/DeleteBackups"
+	VolumeBackups_PruneBackups_FullMethodName       = "/skep.v1.VolumeBackups/PruneBackups"
+	VolumeBackups_ClaimBackups_FullMethodName       = "/skep.v1.VolumeBackups/ClaimBackups"
 	VolumeBackups_ContinueRecovery_FullMethodName   = "/skep.v1.VolumeBackups/ContinueRecovery"
 	VolumeBackups_SkipRestore_FullMethodName        = "/skep.v1.VolumeBackups/SkipRestore"
 	VolumeBackups_CancelBackup_FullMethodName       = "/skep.v1.VolumeBackups/CancelBackup"
@@ -61,10 +63,14 @@ type VolumeBackupsClient interface {
 	RequestAllBackups(ctx context.Context, in *RequestAllBackupsRequest, opts ...grpc.CallOption) (*RequestAllBackupsResponse, error)
 	// ListPlaces lists where services keep data, and whether backups have it.
 	ListPlaces(ctx context.Context, in *ListPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error)
-	// DismissPlaces ends the note about the places that have no backup now, and returns them.
+	// DismissPlaces ends the report of the places that have no backup now, and returns them.
 	DismissPlaces(ctx context.Context, in *DismissPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error)
 	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
 	DeleteBackups(ctx context.Context, in *DeleteBackupsRequest, opts ...grpc.CallOption) (*ListBackupStatusResponse, error)
+	// PruneBackups deletes expired backups without making a new one first.
+	PruneBackups(ctx context.Context, in *PruneBackupsRequest, opts ...grpc.CallOption) (*PruneBackupsResponse, error)
+	// ClaimBackups begins a new generation of the swarm, which makes it the one that a recovery chooses.
+	ClaimBackups(ctx context.Context, in *ClaimBackupsRequest, opts ...grpc.CallOption) (*Generation, error)
 	// ContinueRecovery does the next step of the swarm's recovery from a target, and reports its state.
 	ContinueRecovery(ctx context.Context, in *ContinueRecoveryRequest, opts ...grpc.CallOption) (*RecoveryReport, error)
 	// SkipRestore lets services start without data that the recovery has not restored.
@@ -189,6 +195,26 @@ func (c *volumeBackupsClient) DeleteBackups(ctx context.Context, in *DeleteBacku
 	return out, nil
 }
 
+func (c *volumeBackupsClient) PruneBackups(ctx context.Context, in *PruneBackupsRequest, opts ...grpc.CallOption) (*PruneBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PruneBackupsResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_PruneBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) ClaimBackups(ctx context.Context, in *ClaimBackupsRequest, opts ...grpc.CallOption) (*Generation, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Generation)
+	err := c.cc.Invoke(ctx, VolumeBackups_ClaimBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *volumeBackupsClient) ContinueRecovery(ctx context.Context, in *ContinueRecoveryRequest, opts ...grpc.CallOption) (*RecoveryReport, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RecoveryReport)
@@ -289,10 +315,14 @@ type VolumeBackupsServer interface {
 	RequestAllBackups(context.Context, *RequestAllBackupsRequest) (*RequestAllBackupsResponse, error)
 	// ListPlaces lists where services keep data, and whether backups have it.
 	ListPlaces(context.Context, *ListPlacesRequest) (*PlaceList, error)
-	// DismissPlaces ends the note about the places that have no backup now, and returns them.
+	// DismissPlaces ends the report of the places that have no backup now, and returns them.
 	DismissPlaces(context.Context, *DismissPlacesRequest) (*PlaceList, error)
 	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
 	DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error)
+	// PruneBackups deletes expired backups without making a new one first.
+	PruneBackups(context.Context, *PruneBackupsRequest) (*PruneBackupsResponse, error)
+	// ClaimBackups begins a new generation of the swarm, which makes it the one that a recovery chooses.
+	ClaimBackups(context.Context, *ClaimBackupsRequest) (*Generation, error)
 	// ContinueRecovery does the next step of the swarm's recovery from a target, and reports its state.
 	ContinueRecovery(context.Context, *ContinueRecoveryRequest) (*RecoveryReport, error)
 	// SkipRestore lets services start without data that the recovery has not restored.
@@ -346,6 +376,12 @@ func (UnimplementedVolumeBackupsServer) DismissPlaces(context.Context, *DismissP
 }
 func (UnimplementedVolumeBackupsServer) DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteBackups not implemented")
+}
+func (UnimplementedVolumeBackupsServer) PruneBackups(context.Context, *PruneBackupsRequest) (*PruneBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PruneBackups not implemented")
+}
+func (UnimplementedVolumeBackupsServer) ClaimBackups(context.Context, *ClaimBackupsRequest) (*Generation, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClaimBackups not implemented")
 }
 func (UnimplementedVolumeBackupsServer) ContinueRecovery(context.Context, *ContinueRecoveryRequest) (*RecoveryReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method ContinueRecovery not implemented")
@@ -569,6 +605,42 @@ func _VolumeBackups_DeleteBackups_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _VolumeBackups_PruneBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PruneBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).PruneBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_PruneBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).PruneBackups(ctx, req.(*PruneBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_ClaimBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).ClaimBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_ClaimBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).ClaimBackups(ctx, req.(*ClaimBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _VolumeBackups_ContinueRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ContinueRecoveryRequest)
 	if err := dec(in); err != nil {
@@ -734,6 +806,14 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteBackups",
 			Handler:    _VolumeBackups_DeleteBackups_Handler,
+		},
+		{
+			MethodName: "PruneBackups",
+			Handler:    _VolumeBackups_PruneBackups_Handler,
+		},
+		{
+			MethodName: "ClaimBackups",
+			Handler:    _VolumeBackups_ClaimBackups_Handler,
 		},
 		{
 			MethodName: "ContinueRecovery",

@@ -576,7 +576,11 @@ type VolumeReply struct {
 	// For PRUNE: an estimate of the space that it frees.
 	FreedBytes uint64 `protobuf:"varint,25,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
 	// For TEST: why the backup was only read; empty if it was restored.
-	OnlyVerified  string `protobuf:"bytes,26,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
+	OnlyVerified string `protobuf:"bytes,26,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
+	// For BACKUP: why no backup was stored, if a pause has reached its limit or was not begun because it would.
+	PauseFailure string `protobuf:"bytes,27,opt,name=pause_failure,json=pauseFailure,proto3" json:"pause_failure,omitempty"`
+	// For BACKUP: the last write to the repository by another generation of the swarm, if that is a second writer.
+	SecondWriter  *BackupWriter `protobuf:"bytes,28,opt,name=second_writer,json=secondWriter,proto3" json:"second_writer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,6 +797,20 @@ func (x *VolumeReply) GetOnlyVerified() string {
 	return ""
 }
 
+func (x *VolumeReply) GetPauseFailure() string {
+	if x != nil {
+		return x.PauseFailure
+	}
+	return ""
+}
+
+func (x *VolumeReply) GetSecondWriter() *BackupWriter {
+	if x != nil {
+		return x.SecondWriter
+	}
+	return nil
+}
+
 // BackupRepository is what a node needs to open a restic repository.
 type BackupRepository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -892,7 +910,7 @@ type BackupOrder struct {
 	AcceptSize bool `protobuf:"varint,4,opt,name=accept_size,json=acceptSize,proto3" json:"accept_size,omitempty"`
 	// The snapshot that last passed a test, which is never deleted.
 	Tested string `protobuf:"bytes,5,opt,name=tested,proto3" json:"tested,omitempty"`
-	// The ID of the swarm, with which the backup is tagged.
+	// As in VolumeBackup. The backup is tagged with it.
 	Swarm string `protobuf:"bytes,6,opt,name=swarm,proto3" json:"swarm,omitempty"`
 	// The snapshot of the last good backup.
 	Last string `protobuf:"bytes,7,opt,name=last,proto3" json:"last,omitempty"`
@@ -910,8 +928,14 @@ type BackupOrder struct {
 	All bool `protobuf:"varint,13,opt,name=all,proto3" json:"all,omitempty"`
 	// What selects these backups in a command; empty for the name of the slot.
 	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
-	// The snapshots from before deployments, which are not deleted.
-	Kept          []string `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
+	// The snapshots that are not deleted: those from before deployments, and one that is being tested.
+	Kept []string `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
+	// As in Generation.
+	Ancestors []*BackupWriter `protobuf:"bytes,16,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// True while a restore test reads the repository. No data may be deleted from it or repacked then.
+	BeingRead bool `protobuf:"varint,17,opt,name=being_read,json=beingRead,proto3" json:"being_read,omitempty"`
+	// The volumes that may shrink unnoticed, because they are those of an image's VOLUME.
+	Unguarded     []string `protobuf:"bytes,18,rep,name=unguarded,proto3" json:"unguarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,6 +1071,27 @@ func (x *BackupOrder) GetName() string {
 func (x *BackupOrder) GetKept() []string {
 	if x != nil {
 		return x.Kept
+	}
+	return nil
+}
+
+func (x *BackupOrder) GetAncestors() []*BackupWriter {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *BackupOrder) GetBeingRead() bool {
+	if x != nil {
+		return x.BeingRead
+	}
+	return false
+}
+
+func (x *BackupOrder) GetUnguarded() []string {
+	if x != nil {
+		return x.Unguarded
 	}
 	return nil
 }
@@ -1529,7 +1574,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05EMPTY\x10\x1e\x12\x17\n" +
 	"\x13RESTORE_DIRECTORIES\x10\x1f\x12\x16\n" +
 	"\x12FINISH_DIRECTORIES\x10 \x12\t\n" +
-	"\x05PRUNE\x10!\"\xf4\a\n" +
+	"\x05PRUNE\x10!\"\xd5\b\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1560,7 +1605,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05sizes\x18\x18 \x03(\v2\x1f.skep.v1.VolumeReply.SizesEntryR\x05sizes\x12\x1f\n" +
 	"\vfreed_bytes\x18\x19 \x01(\x04R\n" +
 	"freedBytes\x12#\n" +
-	"\ronly_verified\x18\x1a \x01(\tR\fonlyVerified\x1a8\n" +
+	"\ronly_verified\x18\x1a \x01(\tR\fonlyVerified\x12#\n" +
+	"\rpause_failure\x18\x1b \x01(\tR\fpauseFailure\x12:\n" +
+	"\rsecond_writer\x18\x1c \x01(\v2\x15.skep.v1.BackupWriterR\fsecondWriter\x1a8\n" +
 	"\n" +
 	"SizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -1571,7 +1618,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
 	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
 	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
-	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xb3\x04\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xa5\x05\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
@@ -1589,7 +1636,11 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x12pause_limit_millis\x18\f \x01(\x04R\x10pauseLimitMillis\x12\x10\n" +
 	"\x03all\x18\r \x01(\bR\x03all\x12\x12\n" +
 	"\x04name\x18\x0e \x01(\tR\x04name\x12\x12\n" +
-	"\x04kept\x18\x0f \x03(\tR\x04kept\x1a9\n" +
+	"\x04kept\x18\x0f \x03(\tR\x04kept\x123\n" +
+	"\tancestors\x18\x10 \x03(\v2\x15.skep.v1.BackupWriterR\tancestors\x12\x1d\n" +
+	"\n" +
+	"being_read\x18\x11 \x01(\bR\tbeingRead\x12\x1c\n" +
+	"\tunguarded\x18\x12 \x03(\tR\tunguarded\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +
@@ -1680,9 +1731,10 @@ var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(*StandbyVerification)(nil), // 20: skep.v1.StandbyVerification
 	(*PlaceReport)(nil),         // 21: skep.v1.PlaceReport
 	(*DirectoryState)(nil),      // 22: skep.v1.DirectoryState
-	(*Slot)(nil),                // 23: skep.v1.Slot
-	(*TransferredVolume)(nil),   // 24: skep.v1.TransferredVolume
-	(*PlaceOrder)(nil),          // 25: skep.v1.PlaceOrder
+	(*BackupWriter)(nil),        // 23: skep.v1.BackupWriter
+	(*Slot)(nil),                // 24: skep.v1.Slot
+	(*TransferredVolume)(nil),   // 25: skep.v1.TransferredVolume
+	(*PlaceOrder)(nil),          // 26: skep.v1.PlaceOrder
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
@@ -1698,21 +1750,23 @@ var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	21, // 10: skep.v1.VolumeReply.places:type_name -> skep.v1.PlaceReport
 	22, // 11: skep.v1.VolumeReply.directories:type_name -> skep.v1.DirectoryState
 	13, // 12: skep.v1.VolumeReply.sizes:type_name -> skep.v1.VolumeReply.SizesEntry
-	23, // 13: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	24, // 14: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	14, // 15: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	25, // 16: skep.v1.BackupOrder.places:type_name -> skep.v1.PlaceOrder
-	1,  // 17: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	9,  // 18: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	10, // 19: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	12, // 20: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
-	2,  // 21: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
-	2,  // 22: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
-	22, // [22:23] is the sub-list for method output_type
-	21, // [21:22] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	23, // 13: skep.v1.VolumeReply.second_writer:type_name -> skep.v1.BackupWriter
+	24, // 14: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	25, // 15: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	14, // 16: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	26, // 17: skep.v1.BackupOrder.places:type_name -> skep.v1.PlaceOrder
+	23, // 18: skep.v1.BackupOrder.ancestors:type_name -> skep.v1.BackupWriter
+	1,  // 19: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 20: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 21: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	12, // 22: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
+	2,  // 23: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 24: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	24, // [24:25] is the sub-list for method output_type
+	23, // [23:24] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }

@@ -93,6 +93,9 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err := prepareState(info, state); err != nil {
 		return client.Restored{}, err
 	}
+	if err := statebackup.BeginGeneration(state, info.Index, nil, rand.Reader, time.Now()); err != nil {
+		return client.Restored{}, err
+	}
 	nodes := state.GetStore().GetNodes()
 	removed := statebackup.Adapt(state, req.Alone, time.Now())
 	warnings := statebackup.Warnings(nodes, state)

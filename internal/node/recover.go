@@ -90,8 +90,7 @@ func (s *membership) renewCredentials(
 	if err != nil || req.GetDryRun() || !isNew {
 		return err
 	}
-	req.Swarm = plan.GetSwarmId()
-	if _, err := given.NewestState(ctx); err != nil {
+	if err := given.CheckAccess(ctx); err != nil {
 		return err
 	}
 	role, err := s.role()
@@ -153,6 +152,9 @@ func (s *membership) beginRecovery(
 	statebackup.Adapt(state, req.GetAlone(), time.Now())
 	r.LostNodes = recoveryplan.LostNodes(before, store.Decode(state.GetStore(), index), recoveries.Get(before))
 	if err := statebackup.RecordRecovery(state, index, r, rand.Reader, time.Now()); err != nil {
+		return err
+	}
+	if err := statebackup.BeginGeneration(state, index, saved.Writes, rand.Reader, time.Now()); err != nil {
 		return err
 	}
 	id, err := recovery.RestoredIdentity(state.GetStore().GetClusters()[0])

@@ -51,9 +51,9 @@ func (l layer) tag() string {
 	return fmt.Sprintf("%s=%s/%d/%s", layerTag, l.digest, l.size, l.snapshot)
 }
 
-func (l layer) is(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, l.snapshot) }
+func (l layer) is(s backups.Snapshot) bool { return strings.HasPrefix(s.ID, l.snapshot) }
 
-func layersOf(image restic.Snapshot) (list []layer) {
+func layersOf(image backups.Snapshot) (list []layer) {
 	for _, value := range image.Values(layerTag) {
 		if parts := strings.Split(value, "/"); len(parts) == 3 && digest.Digest(parts[0]).Validate() == nil && parts[2] != "" {
 			size, _ := strconv.ParseInt(parts[1], 10, 64) // with a wrong size, Archive fails
@@ -65,7 +65,7 @@ func layersOf(image restic.Snapshot) (list []layer) {
 
 // Find returns the newest snapshot of an image that a swarm has stored, and whose layers are all there, and the image's
 // size. The ID is "" if there is none.
-func Find(all []restic.Snapshot, swarmID, imageDigest string) (_ restic.Snapshot, size uint64) {
+func Find(all []backups.Snapshot, swarmID, imageDigest string) (_ backups.Snapshot, size uint64) {
 	for _, s := range slices.Backward(all) {
 		isMissing := func(l layer) bool { return !slices.ContainsFunc(all, l.is) }
 		if isOf(s, swarmID) && slices.Contains(s.Values(ImageTag), imageDigest) && !slices.ContainsFunc(layersOf(s), isMissing) {
@@ -73,15 +73,15 @@ func Find(all []restic.Snapshot, swarmID, imageDigest string) (_ restic.Snapshot
 			return s, size
 		}
 	}
-	return restic.Snapshot{}, 0
+	return backups.Snapshot{}, 0
 }
 
-func isOf(s restic.Snapshot, swarmID string) bool {
+func isOf(s backups.Snapshot, swarmID string) bool {
 	return slices.Contains(s.Values(backups.SwarmTag), swarmID)
 }
 
 // Unneeded returns the IDs of a swarm's snapshots that belong to none of the images with some digests.
-func Unneeded(all []restic.Snapshot, swarmID string, digests []string) (ids []string) {
+func Unneeded(all []backups.Snapshot, swarmID string, digests []string) (ids []string) {
 	var needed []layer
 	for _, d := range digests {
 		if image, _ := Find(all, swarmID, d); image.ID != "" {
@@ -97,7 +97,7 @@ func Unneeded(all []restic.Snapshot, swarmID string, digests []string) (ids []st
 }
 
 // Archive writes a stored image as an archive in the OCI layout, under a name.
-func Archive(ctx context.Context, repo *restic.Repository, image restic.Snapshot, name string, to io.Writer) error {
+func Archive(ctx context.Context, repo *restic.Repository, image backups.Snapshot, name string, to io.Writer) error {
 	var layout bytes.Buffer
 	if err := repo.Dump(ctx, image.ID, "/"+layoutFile, &layout); err != nil {
 		return err

@@ -59,7 +59,7 @@ func TestImagesShareLayers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := func() []restic.Snapshot {
+	list := func() []backups.Snapshot {
 		all, err := repo.Prepare(ctx)
 		if err != nil {
 			t.Fatal(err)

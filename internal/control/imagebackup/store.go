@@ -46,7 +46,7 @@ type storing struct {
 }
 
 // Store adds an image to a repository that has some snapshots. It reads only the layers that the swarm has not stored yet.
-func Store(ctx context.Context, repo *restic.Repository, all []restic.Snapshot, swarmID string, image digest.Digest, from Source) error {
+func Store(ctx context.Context, repo *restic.Repository, all []backups.Snapshot, swarmID string, image digest.Digest, from Source) error {
 	var layout bytes.Buffer
 	s := &storing{repo: repo, from: from, swarmID: swarmID, layout: tar.NewWriter(&layout)}
 	for _, snapshot := range all {

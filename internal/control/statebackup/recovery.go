@@ -79,3 +79,13 @@ func RecordRecovery(state *api.Snapshot, index uint64, r *skepv1.Recovery, rando
 	state.Store = store.Encode(tx.Commit(index))
 	return nil
 }
+
+// BeginGeneration makes a restored state a new generation of its swarm. writes are those that its target has shown.
+func BeginGeneration(state *api.Snapshot, index uint64, writes []*skepv1.BackupWriter, random io.Reader, now time.Time) error {
+	tx := store.Begin(store.Decode(state.GetStore(), index), index, now)
+	if _, err := backups.BeginGeneration(tx, random, now, writes...); err != nil {
+		return fmt.Errorf("begin a new generation: %w", err)
+	}
+	state.Store = store.Encode(tx.Commit(index))
+	return nil
+}

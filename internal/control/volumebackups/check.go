@@ -41,8 +41,11 @@ func (c *Controller) listOnHolder(ctx context.Context, slot backups.Slot) ([]*sk
 	}
 	holder := s.Node(slot.Record.GetCurrent().GetNodeId())
 	reply, err := c.ask(ctx, holder, &skepv1.VolumeCall{Action: skepv1.VolumeCall_LIST, Repository: repo})
-	backups.Annotate(reply.GetBackups(), s.Cluster().GetId(), slot.Status)
-	return reply.GetBackups(), err
+	if err != nil {
+		return nil, err
+	}
+	backups.Annotate(reply.GetBackups(), backups.OwnerOf(s), slot.Status)
+	return reply.GetBackups(), c.noteWrites(ctx, slot.Target, backups.Writes(reply.GetBackups())...)
 }
 
 // recordCheck stores what a repository lists, or why it could not be read. began is the slot's status before that.

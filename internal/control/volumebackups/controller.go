@@ -34,8 +34,12 @@ import (
 const (
 	// interval is how often the wall clock is compared with the schedules.
 	interval = 5 * time.Second
-	// maxJobs bounds the backups of one tenant that are in progress, and its tests. Each backups.Queue has at most one.
+	// maxJobs bounds the backups of one tenant that are in progress, and its tests.
 	maxJobs = 8
+	// A backup has its backups.Queue to itself for turn, so that one which is slow or hangs blocks no other. At most
+	// maxQueued run side by side then.
+	turn      = 5 * time.Minute
+	maxQueued = 4
 )
 
 // Config is what a Controller needs. All fields are required.
@@ -74,6 +78,7 @@ func New(cfg Config) *Controller {
 type job struct {
 	slot  backups.Slot // as it was at the start; zero for the swarm's own backup and for a write
 	queue backups.Queue
+	began time.Time
 	// target is that of the swarm's own backup, as it was at the start.
 	target *skepv1.BackupTarget
 	cancel context.CancelFunc
@@ -84,8 +89,12 @@ type job struct {
 func (j job) obsolete(now backups.Slot) bool {
 	label := map[bool]string{false: volumespec.BackupDumpLabel, true: volumespec.BackupTestLabel}[j.queue.Tests]
 	isMoved := now.Target.GetName() == j.slot.Target.GetName() && now.Target.GetLocation() != j.slot.Target.GetLocation()
-	return now.Record == nil || isMoved || attempts(now.Status) != attempts(j.slot.Status) || now.Labels[label] != j.slot.Labels[label]
+	isCanceled := attempts(now.Status, j.queue.Tests) != attempts(j.slot.Status, j.queue.Tests)
+	return now.Record == nil || isMoved || isCanceled || now.Labels[label] != j.slot.Labels[label]
 }
+
+// testKey returns the key of a series' restore test, which runs beside its other jobs.
+func testKey(series backups.Series) string { return "test/" + series.Path() }
 
 // term is the state of one term of leadership.
 type term struct {
@@ -158,16 +167,20 @@ func bySeries(slots []backups.Slot) map[backups.Series]backups.Slot {
 	return index
 }
 
-// hasSchedule reports whether the label of a service asks for a series, even if its slot has no data now.
-func hasSchedule(s *store.Snapshot, status *skepv1.BackupStatus) bool {
-	return !status.GetAll() && backups.Labeled(volumes.Service(s, status.GetSlot()))
+// hasSchedule reports whether the label of a service asks for a series, although its slot has no data now. slots are all
+// that are backed up.
+func hasSchedule(s *store.Snapshot, slots []backups.Slot, status *skepv1.BackupStatus) bool {
+	hasData := func(slot backups.Slot) bool {
+		return slot.HasLabels && backups.OwnSeries(slot.Record) == backups.OwnSeries(status.GetSlot())
+	}
+	return backups.Labeled(volumes.Service(s, status.GetSlot())) && !slices.ContainsFunc(slots, hasData)
 }
 
 // tidy ends what an interrupted backup has left in the state, and forgets the slots that are gone.
 func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot) error {
 	var changes []func(*store.Tx) error
 	for _, slot := range backups.Holders(s) { // the slot's status may be gone
-		if !t.running(backups.OwnSeries(slot)) {
+		if !t.backsUp(slot) {
 			changes = append(changes, func(tx *store.Tx) error { return backups.Resume(tx, t.cfg.Random, slot) })
 		}
 	}
@@ -183,11 +196,11 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 		// update reports whether it has changed a status. It is applied to the newest one, which may have a user's request.
 		update := func(s *store.Snapshot, stored *skepv1.BackupStatus) bool {
 			isRequestNew := stored.GetBackupsRequested() != status.GetBackupsRequested()
-			isIdle := backups.Idle(stored, isBackedUp || hasSchedule(s, stored) || isRequestNew)
+			isIdle := backups.Idle(stored, isBackedUp || hasSchedule(s, slots, stored) || isRequestNew)
 			return backups.MarkRemoved(s, stored, t.cfg.Clock()) || isIdle
 		}
 		switch {
-		case t.running(series):
+		case t.running(series.Path()), t.running(testKey(series)):
 		case !isBackedUp && backups.IsForgotten(s, status):
 			changes = append(changes, func(tx *store.Tx) error {
 				if !proto.Equal(series.Status(tx.Snapshot()), status) { // a user has asked for a backup meanwhile
@@ -209,9 +222,19 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 	return nil
 }
 
-func (t *term) running(series backups.Series) bool {
-	_, ok := t.jobs[series.Path()]
+func (t *term) running(key string) bool {
+	_, ok := t.jobs[key]
 	return ok
+}
+
+// backsUp reports whether a backup runs that may have stopped the tasks of a slot.
+func (t *term) backsUp(slot *skepv1.Slot) bool {
+	for _, j := range t.jobs {
+		if j.slot.Config.Mode == backups.Stop && !j.queue.Tests && backups.OwnSeries(j.slot.Record) == backups.OwnSeries(slot) {
+			return true
+		}
+	}
+	return false
 }
 
 // pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that are obsolete.
@@ -232,35 +255,52 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
 	})
 	for _, slot := range due {
-		key, queue := slot.Series().Path(), slot.Queue(owners, slot.Due(clock))
-		switch {
-		case t.running(slot.Series()):
-		case slot.Due(clock) == backups.Enroll:
-			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
-		case t.hasRoom(queue) && !slot.IsDisplaced(s, all):
-			t.start(ctx, key, job{slot: slot, queue: queue}, func(ctx context.Context) error {
-				if slot.Due(clock) == backups.Check {
-					return t.check(ctx, slot)
-				}
-				return t.work(ctx, slot, slot.Due(clock))
-			})
+		if slot.Due(clock) == backups.Enroll && !t.running(slot.Series().Path()) {
+			t.start(ctx, slot.Series().Path(), job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
+		} else if !t.running(slot.Series().Path()) && !slot.IsDisplaced(s, all) {
+			t.startDue(ctx, slot, owners, clock)
 		}
 	}
 	return t.copySwarmWhereDue(ctx, s) || used
 }
 
-// hasRoom reports whether a job of a queue may start.
-func (t *term) hasRoom(queue backups.Queue) bool {
-	running := 0
+// startDue starts the work of a slot that has no backup in progress. A test begins only then, because a backup deletes
+// data unless it knows of the test. The backup never waits for it.
+func (t *term) startDue(ctx context.Context, slot backups.Slot, owners teams.Owners, clock time.Time) {
+	test := job{slot: slot, queue: slot.Queue(owners, backups.Test), began: clock}
+	if key := testKey(slot.Series()); slot.IsTestDue(clock) && !t.running(key) && t.hasRoom(test) {
+		t.start(ctx, key, test, func(ctx context.Context) error { return t.work(ctx, slot, backups.Test, "") })
+	}
+	next, work := job{slot: slot, queue: slot.Queue(owners, backups.Backup), began: clock}, slot.Due(clock)
+	if work == backups.Test || !t.hasRoom(next) {
+		return
+	}
+	beingTested := t.jobs[testKey(slot.Series())].slot.Status.GetGood().GetSnapshot()
+	t.start(ctx, slot.Series().Path(), next, func(ctx context.Context) error {
+		if work == backups.Check {
+			return t.check(ctx, slot)
+		}
+		return t.work(ctx, slot, work, beingTested)
+	})
+}
+
+// hasRoom reports whether a job may start.
+func (t *term) hasRoom(next job) bool {
+	var ofTenant, ofQueue int
 	for _, j := range t.jobs {
-		if j.slot.Record == nil || j.queue.Tenant != queue.Tenant || j.queue.Tests != queue.Tests {
+		if j.slot.Record == nil || j.queue.Tenant != next.queue.Tenant || j.queue.Tests != next.queue.Tests {
 			continue
 		}
-		if running++; j.queue == queue {
+		ofTenant++
+		if j.queue != next.queue {
+			continue
+		}
+		ofQueue++
+		if j.queue.Tests || next.began.Sub(j.began) < turn { // each test needs room for a second copy
 			return false
 		}
 	}
-	return running < maxJobs
+	return ofTenant < maxJobs && ofQueue < maxQueued
 }
 
 // start runs a job. One that returns an error has recorded no result, and is due again after a pause.

@@ -71,7 +71,7 @@ func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarge
 func (c *Controller) ownImages(
 	ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot,
 ) (list []backups.Image, unknown []string) {
-	earlier := sync.OnceValue(func() []string { return c.lastImages(ctx, target, s.Cluster().GetId()) })
+	earlier := sync.OnceValue(func() []string { return c.lastImages(ctx, target, backups.OwnerOf(s)) })
 	for _, i := range backups.Images(s) {
 		if i.Digest == "" {
 			isKnown, err := c.findOrigin(ctx, s, &i)
@@ -117,11 +117,11 @@ func (c *Controller) findOrigin(ctx context.Context, s *store.Snapshot, i *backu
 }
 
 // lastImages returns the images that the newest state of a swarm on a target names, as NAME@DIGEST.
-func (c *Controller) lastImages(ctx context.Context, target *skepv1.BackupTarget, swarmID string) (refs []string) {
+func (c *Controller) lastImages(ctx context.Context, target *skepv1.BackupTarget, owner backups.Owner) (refs []string) {
 	_ = c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error { // storing the state reports an error
 		all, err := repo.Snapshots(ctx)
 		for _, state := range all {
-			if slices.Contains(slices.Concat(state.Values(backups.SwarmTag), state.Values(backups.ExtraSwarmTag)), swarmID) {
+			if owner.Owns(backups.StateWrite(state).GetSwarm(), state.Time) {
 				refs = state.Values(imagebackup.ImageTag)
 			}
 		}
@@ -131,7 +131,7 @@ func (c *Controller) lastImages(ctx context.Context, target *skepv1.BackupTarget
 }
 
 func (c *Controller) storeImage(
-	ctx context.Context, repo *restic.Repository, all []restic.Snapshot, s *store.Snapshot, i backups.Image,
+	ctx context.Context, repo *restic.Repository, all []backups.Snapshot, s *store.Snapshot, i backups.Image,
 ) error {
 	var first error
 	for _, id := range i.NodeIDs {
@@ -148,7 +148,7 @@ func (c *Controller) storeImage(
 }
 
 // dropImages deletes this swarm's images that none of the states on a target names.
-func (c *Controller) dropImages(ctx context.Context, target *skepv1.BackupTarget, states []restic.Snapshot) error {
+func (c *Controller) dropImages(ctx context.Context, target *skepv1.BackupTarget, states []backups.Snapshot) error {
 	var digests []string
 	for _, state := range states {
 		for _, ref := range state.Values(imagebackup.ImageTag) {
@@ -174,7 +174,7 @@ func (c *Controller) loadImage(ctx context.Context, targetName string, image *sk
 	}
 	return c.withRepository(ctx, target, backups.ImagesPath, func(repo *restic.Repository) error {
 		all, err := repo.Snapshots(ctx)
-		i := slices.IndexFunc(all, func(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, image.GetSnapshot()) })
+		i := slices.IndexFunc(all, func(s backups.Snapshot) bool { return strings.HasPrefix(s.ID, image.GetSnapshot()) })
 		if i < 0 {
 			return cmp.Or(err, fmt.Errorf("target %s no longer has it", targetName))
 		}

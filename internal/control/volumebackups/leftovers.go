@@ -24,8 +24,8 @@ func (c *Controller) DeleteBackups(ctx context.Context, req *skepv1.DeleteBackup
 	})
 	switch {
 	case s.IDByName(model.Services, req.GetService()) != "":
-		err = model.Errorf(model.Precondition, "service %s exists, so its backups stay: they expire as its label %s says",
-			req.GetService(), backups.KeepLabel)
+		err = model.Errorf(model.Precondition, "service %s exists, so its backups stay: delete its older ones with "+
+			"`skep backup prune %[1]s --keep 1d`", req.GetService())
 	case len(list) == 0:
 		err = model.Errorf(model.NotFound, "the swarm knows no backups of a service named %s", req.GetService())
 	default:
@@ -54,11 +54,11 @@ func (c *Controller) deleteSeries(ctx context.Context, s *store.Snapshot, status
 		}
 		var ids []string
 		for _, snapshot := range all {
-			if slices.Contains(snapshot.Values(backups.SwarmTag), s.Cluster().GetId()) {
+			if backups.OwnerOf(s).Owns(snapshot.Value(backups.SwarmTag), snapshot.Time) {
 				ids = append(ids, snapshot.ID)
 			}
 		}
-		return repo.Delete(ctx, ids)
+		return repo.Free(ctx, ids)
 	})
 	if err != nil {
 		return model.Wrap(model.Precondition, err, "delete the backups in "+series.Path())

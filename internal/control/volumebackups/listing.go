@@ -114,7 +114,10 @@ func (c *Controller) open(ctx context.Context, q *query, slot *skepv1.Slot, seri
 	if status.GetTarget() != l.GetTarget() {
 		status = nil
 	}
-	backups.Annotate(l.GetBackups(), s.Whole().Cluster().GetId(), status)
+	if err := c.noteWrites(ctx, target, backups.Writes(l.GetBackups())...); err != nil {
+		return nil, err
+	}
+	backups.Annotate(l.GetBackups(), backups.OwnerOf(s), status)
 	l.hideSuccessors()
 	last := cmp.Or(status.GetGood(), status.GetMissing())
 	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
@@ -157,7 +160,8 @@ func newest(list []*listing, selector *skepv1.BackupSelector, fits func(*skepv1.
 			at := b.GetTime().AsTime()
 			isAllowed := strings.HasPrefix(b.GetSnapshot(), strings.ToLower(selector.GetSnapshot())) &&
 				(selector.GetAt() == nil || !at.After(selector.GetAt().AsTime()))
-			if isAllowed && fits(b) && (best == nil || at.After(last)) {
+			isPassedOver := b.GetEarlierGeneration() && selector != nil && selector.GetSnapshot() == ""
+			if isAllowed && !isPassedOver && fits(b) && (best == nil || at.After(last)) {
 				best, last = l, at
 			}
 		}

@@ -37,11 +37,12 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	s, seen := c.state.View(), map[backups.Series]bool{}
-	current := bySeries(slotsOf(s))
-	for _, status := range backups.List(s) { // of two series with one name, that of the labels comes first
+	slots := slotsOf(s)
+	current := bySeries(slots)
+	for _, status := range backups.List(s) { // of two series with one name, that of the dump comes first
 		_, isBackedUp := current[backups.SeriesOf(status)]
 		name := backups.OwnSeries(status.GetSlot())
-		isContinued := (isBackedUp || hasSchedule(s, status)) && !volumes.Surplus(s, name) && !backups.StoredNothing(status.GetLast())
+		isContinued := (isBackedUp || hasSchedule(s, slots, status)) && !volumes.Surplus(s, name) && !backups.StoredNothing(status.GetLast())
 		if !isContinued || seen[name] { // an alert on its age would never end
 			continue
 		}

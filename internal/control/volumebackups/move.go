@@ -86,12 +86,13 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 
 // forgetBackups resets the statuses of a target's backups, which its new location does not have.
 func (c *Controller) forgetBackups(tx *store.Tx, target *skepv1.BackupTarget) error {
-	current := bySeries(slotsOf(tx.Snapshot()))
+	slots := slotsOf(tx.Snapshot())
+	current := bySeries(slots)
 	for _, status := range backups.List(tx.Snapshot()) {
 		var err error
 		switch _, isBackedUp := current[backups.SeriesOf(status)]; {
 		case status.GetTarget() != target.GetName():
-		case isBackedUp || hasSchedule(tx.Snapshot(), status):
+		case isBackedUp || hasSchedule(tx.Snapshot(), slots, status):
 			err = backups.Put(tx, c.cfg.Random, &skepv1.BackupStatus{
 				Slot: status.GetSlot(), All: status.GetAll(), Target: status.GetTarget(), Schedule: status.GetSchedule(),
 				Since: timestamppb.New(c.cfg.Clock()),

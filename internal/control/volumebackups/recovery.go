@@ -32,11 +32,11 @@ const (
 // Lister returns the backups in a repository, oldest first; none if it does not exist.
 type Lister func(context.Context, *skepv1.BackupRepository) ([]*skepv1.VolumeBackup, error)
 
-// FindBackups reads the targets of a state, and chooses the backups of some places of a record. It returns when the
-// swarm has last stored one.
+// FindBackups reads the targets of a state, and chooses the backups of some places of a record. It returns the writes
+// of all generations of the swarm that it has seen.
 func FindBackups(
 	ctx context.Context, s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace, list Lister, clock time.Time,
-) (last time.Time, _ error) {
+) (writes []*skepv1.BackupWriter, _ error) {
 	found := recoveryplan.Repositories(s, r, places)
 	var group errgroup.Group
 	group.SetLimit(maxListings)
@@ -53,7 +53,12 @@ func FindBackups(
 		})
 	}
 	_ = group.Wait() // the errors are in found
-	return recoveryplan.Choose(s, r, places, found, clock), ctx.Err()
+	recoveryplan.Choose(s, r, places, found, clock)
+	for _, f := range found {
+		writes = append(writes, backups.Writes(f.Backups)...)
+	}
+	isOfAnother := func(w *skepv1.BackupWriter) bool { return backups.SwarmOf(w.GetSwarm()) != s.Cluster().GetId() }
+	return slices.DeleteFunc(writes, isOfAnother), ctx.Err()
 }
 
 // ContinueRecovery implements skepv1.VolumeBackupsServer.

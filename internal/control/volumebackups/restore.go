@@ -88,7 +88,7 @@ func (r *restoration) copy(ctx context.Context) (*skepv1.VolumeTransfer, error) 
 	names, name := slices.Concat(r.backup.GetVolumes(), r.backup.GetDirectories()), r.req.GetBackup().GetName()
 	if own := r.stored(r.subject.Wanted()); slices.Contains(names, name) {
 		names = []string{name}
-	} else if len(own) > 0 && r.series.All { // it has the data of other services too
+	} else if len(own) > 0 && r.isShared() { // it has the data of other services too
 		names = own
 	} else if len(r.backup.GetVolumes()) > 0 {
 		names = r.backup.GetVolumes()
@@ -110,6 +110,15 @@ func (r *restoration) copy(ctx context.Context) (*skepv1.VolumeTransfer, error) 
 		t.ToNodeId, t.To = holder.GetId(), model.NodeName(holder)
 	}
 	return t, err
+}
+
+// isShared reports whether the backup may have the data of other services, which the slot does not mount.
+func (r *restoration) isShared() bool {
+	isOfAnother := func(p *skepv1.Place) bool {
+		isOwn := slices.Contains(r.subject.Volumes, p.GetName()) || slices.Contains(r.subject.Directories, p.GetName())
+		return !isOwn && backups.Contains(r.backup, p.GetName()) && backups.SeriesOf(p) == r.series
+	}
+	return r.series.All || slices.ContainsFunc(backups.Take(r.state).Places(), isOfAnother)
 }
 
 // stored returns those of some places that the backup has.
@@ -164,7 +173,7 @@ func (r *restoration) ownVolumes() ([]string, error) {
 	switch {
 	case backups.IsDirectory(name) || len(all) == 0:
 		return nil, nil
-	case !r.series.All:
+	case !r.isShared():
 		return backups.Restorable(r.state, r.GetSlot(), r.backup, name)
 	case service == nil && len(r.subject.Volumes) > 0: // it has the volumes of other services too
 		return r.stored(r.subject.Volumes), nil

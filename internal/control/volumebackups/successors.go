@@ -36,7 +36,7 @@ func (c *Controller) markSuperseded(ctx context.Context, former *skepv1.BackupSt
 	tags := []string{backups.SuccessorTag + "=" + successor, backups.SupersedesTag + "=" + former.GetGood().GetSnapshot()}
 	return c.withRepository(ctx, target, backups.SeriesOf(former).Path(), func(repo *restic.Repository) error {
 		all, err := repo.Snapshots(ctx)
-		marked := slices.ContainsFunc(all, func(s restic.Snapshot) bool {
+		marked := slices.ContainsFunc(all, func(s backups.Snapshot) bool {
 			return slices.Contains(s.Tags, tags[0]) && slices.Contains(s.Tags, tags[1])
 		})
 		if err != nil || marked {

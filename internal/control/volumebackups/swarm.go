@@ -31,8 +31,6 @@ const (
 	swarmTimeout = time.Hour
 	// imagesTimeout bounds the time for which images delay the state.
 	imagesTimeout = 6 * time.Hour
-	// extraCopies is how many extra backups of the swarm a target keeps.
-	extraCopies = 7
 )
 
 // RequestSwarmBackup implements skepv1.VolumeBackupsServer.
@@ -138,7 +136,7 @@ func (c *Controller) storeSwarm(
 	ctx, cancel := context.WithTimeout(ctx, swarmTimeout)
 	defer cancel()
 	return c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error {
-		kept, expired, err := c.addSwarm(ctx, repo, sealed, tags, kind, result)
+		kept, expired, err := c.addSwarm(ctx, target, repo, sealed, tags, kind, result)
 		// Until a recovery is complete, the earlier states and their images may be needed for another attempt.
 		if s := c.cfg.State.View(); err != nil || len(expired) == 0 || recoveryplan.AwaitsRestores(s, recoveries.Get(s)) {
 			return err
@@ -146,7 +144,7 @@ func (c *Controller) storeSwarm(
 		if err := repo.Delete(ctx, expired); err != nil || !target.GetAll() {
 			return err
 		}
-		if err := c.dropImages(ctx, target, append(kept, restic.Snapshot{Tags: tags})); err != nil { // the next backup tries again
+		if err := c.dropImages(ctx, target, append(kept, backups.Snapshot{Tags: tags})); err != nil { // the next backup tries again
 			c.cfg.Log.Warn("expired images not deleted", slog.String("target", target.GetName()), slog.Any("error", err))
 		}
 		return nil
@@ -176,34 +174,26 @@ func (c *Controller) withRepository(
 // addSwarm stores a sealed backup of the swarm. It returns the earlier snapshots that stay, and the IDs of the expired
 // ones of its kind.
 func (c *Controller) addSwarm(
-	ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, tags []string, kind backups.StateBackup, result *skepv1.BackupResult,
-) (kept []restic.Snapshot, expired []string, _ error) {
+	ctx context.Context, target *skepv1.BackupTarget, repo *restic.Repository, sealed *bytes.Buffer, tags []string,
+	kind backups.StateBackup, result *skepv1.BackupResult,
+) (kept []backups.Snapshot, expired []string, _ error) {
 	all, err := repo.Prepare(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	// A new swarm on the same target must not age out the backups of the one that it replaces.
-	own := backups.SwarmTag + "=" + c.cfg.State.View().Cluster().GetId()
-	if kind == backups.Extra {
-		own = backups.ExtraSwarmTag + "=" + c.cfg.State.View().Cluster().GetId()
-	}
-	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: backups.SwarmFile}, append(slices.Clone(tags), own))
+	owner := backups.OwnerOf(c.cfg.State.View())
+	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: backups.SwarmFile}, append(slices.Clone(tags), kind.Tag()+"="+owner.Name))
 	if err != nil {
 		return nil, nil, err
 	}
 	result.Snapshot, result.Bytes = stored.ID, stored.Bytes
-	var earlier []string
+	var writes []*skepv1.BackupWriter
 	for _, s := range all {
-		if slices.Contains(s.Tags, own) {
-			earlier = append(earlier, s.ID)
-		}
+		writes = append(writes, backups.StateWrite(s))
 	}
-	if kind == backups.Extra {
-		expired = earlier[:max(0, len(earlier)+1-extraCopies)]
-	} else if len(earlier) > 0 {
-		expired, err = repo.Expired(ctx, own, map[string]int{"daily": 7, "weekly": 4})
-	}
-	return slices.DeleteFunc(all, func(s restic.Snapshot) bool { return slices.Contains(expired, s.ID) }), expired, err
+	expired = kind.Expired(all, owner, c.cfg.Clock())
+	kept = slices.DeleteFunc(all, func(s backups.Snapshot) bool { return slices.Contains(expired, s.ID) })
+	return kept, expired, c.noteWrites(ctx, target, writes...)
 }
 
 // seal encrypts the swarm's backup to a recovery key.

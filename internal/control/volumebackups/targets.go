@@ -74,6 +74,8 @@ func (c *Controller) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupT
 	}
 	if err == nil {
 		err = c.users.Update(ctx, func(tx *store.Tx) error {
+			old, _ := backups.Target(tx.Snapshot(), target.GetName()) // nil if there is none
+			target.SecondWriter = old.GetSecondWriter()
 			return cmp.Or(checkNew(tx.Snapshot(), target), backups.PutTarget(tx, c.cfg.Random, target))
 		})
 	}
@@ -231,10 +233,11 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 		if target, err = backups.Target(s, req.GetName()); err != nil {
 			return err
 		}
+		inventory := backups.Take(s)
 		for service := range s.Services() {
 			own, _ := backups.TargetOf(s, service, nil) // nil if it has none
-			slots := backups.Slots(s, service)
-			isUsed := slices.ContainsFunc(slots, func(slot backups.Slot) bool { return proto.Equal(slot.Target, target) })
+			slots := inventory.SlotsOf(model.NameOf(service))
+			isUsed := slices.ContainsFunc(slots, func(slot backups.Slot) bool { return slot.HasLabels && proto.Equal(slot.Target, target) })
 			if backups.Labeled(service) && (isUsed || len(slots) == 0 && proto.Equal(own, target)) {
 				return model.Errorf(model.Precondition, "backup target %s is in use by service %s: change its label %s, or remove %s",
 					target.GetName(), model.NameOf(service), backups.TargetLabel, volumespec.BackupLabel)

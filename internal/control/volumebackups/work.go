@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
@@ -45,16 +46,9 @@ func (c *Controller) edit(tx *store.Tx, series backups.Series, change func(*skep
 	return backups.Put(tx, c.cfg.Random, status)
 }
 
-// finish is edit, and lets the tasks start that the slot's backup has stopped.
-func (c *Controller) finish(tx *store.Tx, series backups.Series, change func(*skepv1.BackupStatus)) error {
-	if series.All { // it stops none
-		return c.edit(tx, series, change)
-	}
-	return cmp.Or(backups.Resume(tx, c.cfg.Random, series), c.edit(tx, series, change))
-}
-
-// work makes a backup or a test, and records its result unless it was interrupted.
-func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work) error {
+// work makes a backup or a test, and records its result unless it was interrupted. beingTested is the ID of the backup that
+// a test reads meanwhile, or "".
+func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work, beingTested string) error {
 	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		return c.edit(tx, slot.Series(), func(status *skepv1.BackupStatus) {
@@ -68,25 +62,18 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	if err != nil {
 		return err
 	}
-	suspect := slot.Status.GetSuspect()
+	var isRepaired bool
 	if work == backups.Backup {
-		var reply *skepv1.VolumeReply
-		if reply, err = c.backUp(ctx, slot); err == nil {
-			suspect = suspect && !reply.GetRepaired()
-			err = c.judge(ctx, slot, reply, result)
-			if !slot.All { // a recovery takes the newest backup of each place, whichever series has it
-				c.markPredecessors(ctx, slot.Record)
-			}
-		}
+		isRepaired, err = c.makeBackup(ctx, slot, beingTested, result)
 	} else {
 		err = c.test(ctx, slot, result)
-		suspect = suspect || err != nil && model.KindOf(err) == model.Internal
 	}
 	if ctx.Err() != nil || volumecall.Transient(err) {
 		return cmp.Or(err, ctx.Err())
 	}
 	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", work.Noun()))
-	if result.EndedAt = timestamppb.New(c.cfg.Clock()); err != nil {
+	result.EndedAt = timestamppb.New(c.cfg.Clock())
+	if err != nil {
 		result.Error = "node " + slot.Record.GetCurrent().GetHostname() + ": " + err.Error()
 		result.Output = reason.OfError(err).Output
 	}
@@ -95,10 +82,17 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	} else {
 		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
 	}
+	isTest := work == backups.Test
+	mayBeDamaged := isTest && err != nil && model.KindOf(err) == model.Internal
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		return c.finish(tx, slot.Series(), func(status *skepv1.BackupStatus) {
-			if sameLocation(status, slot.Status) && attempts(status) == attempts(slot.Status) {
-				status.Suspect = suspect
+		if !isTest && slot.Config.Mode == backups.Stop {
+			if err := backups.Resume(tx, c.cfg.Random, slot.Record); err != nil {
+				return err
+			}
+		}
+		return c.edit(tx, slot.Series(), func(status *skepv1.BackupStatus) {
+			if sameLocation(status, slot.Status) && attempts(status, isTest) == attempts(slot.Status, isTest) {
+				status.Suspect = status.GetSuspect() && !isRepaired || mayBeDamaged
 				backups.Finish(status, slot.Status, work, result)
 			}
 		})
@@ -106,9 +100,35 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	return err
 }
 
-// attempts counts the backups and tests that have a result. If it changes during one, a user has canceled that.
-func attempts(status *skepv1.BackupStatus) uint64 {
-	return status.GetLast().GetNumber() + status.GetLastTest().GetNumber()
+// makeBackup fills in the result of a backup, and looks after the repositories that it has taken the place of. It reports
+// whether the node has repaired the repository.
+func (c *Controller) makeBackup(ctx context.Context, slot backups.Slot, beingTested string, result *skepv1.BackupResult) (bool, error) {
+	reply, err := c.backUp(ctx, slot, beingTested)
+	if err != nil {
+		return false, err
+	}
+	if failure := reply.GetPauseFailure(); failure != "" {
+		result.Error, result.Final = failure, true
+		return reply.GetRepaired(), nil
+	}
+	if err := cmp.Or(c.judge(ctx, slot, reply, result), c.noteWrites(ctx, slot.Target, reply.GetSecondWriter())); err != nil {
+		return reply.GetRepaired(), err
+	}
+	if slot.HasLabels { // a recovery takes the newest backup of each place, whichever series has it
+		c.markPredecessors(ctx, slot.Record)
+	}
+	if result.GetError() == "" && result.GetSnapshot() != "" {
+		c.expireSuperseded(ctx, slot)
+	}
+	return reply.GetRepaired(), nil
+}
+
+// attempts counts the backups, or the tests, that have a result. If it changes during one, a user has canceled that.
+func attempts(status *skepv1.BackupStatus, tests bool) uint64 {
+	if tests {
+		return status.GetLastTest().GetNumber()
+	}
+	return status.GetLast().GetNumber()
 }
 
 // order returns the call for a backup or a test.
@@ -117,12 +137,13 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 	if err = cmp.Or(transfers.CheckNode(s.Node(slot.Record.GetCurrent().GetNodeId())), err); err != nil {
 		return nil, err
 	}
+	owner := backups.OwnerOf(s)
 	o := &skepv1.BackupOrder{
-		Slot: volumes.SlotOf(slot.Record), Labels: maps.Clone(slot.Labels), All: slot.All, Name: slot.Name(),
+		Slot: volumes.SlotOf(slot.Record), Labels: maps.Clone(slot.Labels), All: !slot.HasLabels, Name: slot.Name(),
 		Volumes: orderedVolumes(slot), Places: slot.Places, PauseLimitMillis: uint64(slot.PauseLimit.Milliseconds()),
 		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
-		Swarm: s.Cluster().GetId(), Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
-		PrimarySlot: volumes.Primary(s, slot.Record.GetService()), ReportOutput: true,
+		Swarm: owner.Name, Ancestors: owner.Ancestors, Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
+		PrimarySlot: volumes.Primary(s, slot.Record.GetService()), ReportOutput: true, Unguarded: slot.Unguarded,
 	}
 	hasNoContainer := len(slot.Volumes) > 0 && volumes.ScaledDown(s, slot.Record)
 	if slot.Config.Mode == backups.Dump && hasNoContainer { // its files are consistent
@@ -139,14 +160,17 @@ func orderedVolumes(slot backups.Slot) (list []*skepv1.TransferredVolume) {
 	return list
 }
 
-// backUp has the node make a backup, and returns its last reply, which has the backup unless every place was left out.
-func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.VolumeReply, error) {
+// backUp has the node make a backup, and returns its last reply, which has the backup unless every place was left out or
+// the pause has failed.
+func (c *Controller) backUp(ctx context.Context, slot backups.Slot, beingTested string) (*skepv1.VolumeReply, error) {
 	call, err := order(c.cfg.State.View(), slot, skepv1.VolumeCall_BACKUP)
 	if err != nil {
 		return nil, err
 	}
-	stack := stackname.FromLabel(slot.Service.GetSpec().GetAnnotations())
-	call.Backup.Kept = deployments.KeptSnapshots(c.cfg.State.View(), stack, c.cfg.Clock())
+	call.Backup.Kept = c.beforeDeployments(slot.Service)
+	if beingTested != "" {
+		call.Backup.Kept, call.Backup.BeingRead, call.Backup.Repair = append(call.Backup.Kept, beingTested), true, false
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := c.cfg.Dial.Open(ctx, slot.Record.GetCurrent().GetNodeId(), call)
@@ -164,7 +188,7 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 			}
 		case reply.GetResume():
 			_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Resume(tx, c.cfg.Random, slot.Record) })
-		case len(reply.GetBackups()) == 1, len(reply.GetBackups()) == 0 && len(reply.GetPlaces()) > 0:
+		case len(reply.GetBackups()) == 1, len(reply.GetBackups()) == 0 && len(reply.GetPlaces()) > 0, reply.GetPauseFailure() != "":
 			return reply, nil
 		default:
 			err = model.Errorf(model.Internal, "unexpected reply")
@@ -173,6 +197,11 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 			return nil, err
 		}
 	}
+}
+
+// beforeDeployments returns the IDs of the backups that were made before deployments of a service's stack, and still stay.
+func (c *Controller) beforeDeployments(service *api.Service) []string {
+	return deployments.KeptSnapshots(c.cfg.State.View(), stackname.FromLabel(service.GetSpec().GetAnnotations()), c.cfg.Clock())
 }
 
 // judge fills in the result of a backup that was stored. It is not good if it lacks a volume.
@@ -202,7 +231,7 @@ func (c *Controller) judge(ctx context.Context, slot backups.Slot, reply *skepv1
 		}
 	}
 	for _, gap := range backups.Gaps(c.cfg.State.View(), slot.Service.GetSpec()) {
-		if !slot.All && gap.Slot.GetSlot() == slot.Record.GetSlot() {
+		if slot.HasLabels && gap.Slot.GetSlot() == slot.Record.GetSlot() {
 			result.Error = fmt.Sprintf("backup %.8s is incomplete: %s", made.GetSnapshot(), gap)
 		}
 	}
@@ -230,6 +259,7 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	result.OnlyVerified = reply.GetOnlyVerified() != ""
 	switch noRoom := fmt.Sprintf("%.200s: free some space; `skep disk` shows what uses it", reply.GetOnlyVerified()); {
 	case err != nil:
+		result.Final = call.GetTask() != nil && model.KindOf(err) == model.Precondition
 	case result.GetOnlyVerified() && slot.Config.Test != nil:
 		result.Skipped, result.Error = true, "the backup was read and verified, but the test command did not run, because "+noRoom
 	case result.GetOnlyVerified():

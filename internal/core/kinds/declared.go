@@ -62,6 +62,7 @@ func All() []Kind {
 		{model.StandbyKind, Service, Everyone, WarnedOnly, Listed, slotInScope},
 		{model.BackupKind, Service, Viewers, WarnedOnly, Listed, slotInScope},
 		{model.BackupTargetKind, Swarm, Admins, AdminsWrite, Unlisted, nil},
+		{model.GenerationKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.DismissedPlacesKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.RecoveryKind, Swarm, Admins, NoInput, Unlisted, nil},
 		{model.VolumeSettingsKind, Swarm, Everyone, NoInput, Unlisted, nil},

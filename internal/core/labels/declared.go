@@ -85,6 +85,7 @@ func All() []Label {
 		{volumespec.BackupBeforeLabel, service, "shell command, or a JSON list of hooks", checkBackup},
 		{volumespec.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
 		{volumespec.BackupTestLabel, service, "shell command", checkBackup},
+		{backups.TestIntervalLabel, service, "number of hours, days, weeks or months, such as `3m`", checkBackup},
 		{volumespec.BeforeDeployLabel, service, "`true`, `false`", checkBool},
 		{volumespec.StandbyIntervalLabel, []Object{Service, Task}, "duration from `5s` to `24h`", checkStandby},
 		{volumespec.StandbyPauseLabel, service, "duration from `200ms` to `30s`", checkStandby},

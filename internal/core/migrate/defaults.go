@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/phrase"
@@ -46,6 +47,11 @@ func announceDirectories(tx *store.Tx, random io.Reader, _ int) (bool, error) {
 	}
 	return true, announce(tx, random, "", "services that write to a directory now wait for its node, unless they have skep.stay=false: "+
 		phrase.First(maxNamed, names))
+}
+
+// holdOversizedData keeps the data out of backups that the limit of 50 GiB has left out, until a user decides about it.
+func holdOversizedData(tx *store.Tx, random io.Reader, _ int) (bool, error) {
+	return true, backups.RecordOversized(tx, random)
 }
 
 // guardGitStacks turns on the safeguards of the connections from before 1.1.0, whose jobs have no level of creation. A

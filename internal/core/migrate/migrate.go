@@ -37,6 +37,7 @@ func steps() []step {
 		interruptDeployments,
 		assumeMigrations,
 		announceDirectories,
+		holdOversizedData,
 	}
 }
 

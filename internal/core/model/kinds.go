@@ -52,6 +52,8 @@ const (
 	VolumeSettingsKind = "skep.volume-settings"
 	// RestoreHoldKind is the kind of the resources that keep tasks from starting until their data is restored.
 	RestoreHoldKind = "skep.restore-hold"
+	// GenerationKind is the kind of the resource that tells a recovered swarm from the one whose state it has.
+	GenerationKind = "skep.generation"
 	// DismissedPlacesKind is the kind of the resource that lists the data without a backup that status ignores.
 	DismissedPlacesKind = "skep.dismissed-places"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.

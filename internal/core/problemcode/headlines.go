@@ -77,6 +77,7 @@ func Headlines() map[string]string {
 		BackupWrongPath:          "data is outside its volume",
 		BackupMissing:            "a backup is missing",
 		BackupUnreadable:         "a backup is unreadable",
+		BackupTwoWriters:         "two generations of the swarm make backups",
 		BackupNotPruned:          "old backups are not removed",
 		BackupTestFailed:         "a restore test failed",
 		BackupUntested:           "the backups are untested",

@@ -115,6 +115,7 @@ const (
 	BackupNotPruned  = "backup-not-pruned"
 	BackupTestFailed = "backup-test-failed"
 	BackupUntested   = "backup-untested"
+	BackupTwoWriters = "backup-two-writers"
 )
 
 // Area: networks.

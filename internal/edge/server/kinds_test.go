@@ -53,6 +53,7 @@ func samples() map[string]kindSample {
 		"skep.deployment-history": {new(skepv1.DeploymentHistory), "shop"},
 		"skep.deployment-part":    {new(skepv1.DeploymentPart), "shop/1/0"},
 		"skep.notify-settings":    {new(skepv1.NotifySettings), ""},
+		"skep.generation":         {new(skepv1.Generation), ""},
 		"skep.dismissed-places":   {new(skepv1.DismissedPlaces), ""},
 		"skep.dismissed-paths":    {new(skepv1.DismissedPaths), "ID"},
 		"skep.ended-deployments":  {new(skepv1.EndedDeployments), "shop"},

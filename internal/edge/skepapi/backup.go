@@ -71,7 +71,7 @@ func (a *API) backupEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/backup/dismiss", Role: users.Admin,
 			Summary: "dismissed the data without a backup",
-			Doc:     "Ends the note about the volumes and directories that have no backup now, and returns them.",
+			Doc:     "Ends the report of the volumes and directories that have no backup now, and returns them.",
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DismissPlaces, nil),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/backup/delete", Role: users.Admin, Timeout: nodeTimeout,
@@ -80,6 +80,16 @@ func (a *API) backupEndpoints() []Endpoint {
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DeleteBackups, func(r *http.Request, req *skepv1.DeleteBackupsRequest) {
 			authz.SetObject(r.Context(), req.GetService())
 		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/prune", Role: users.Admin, Timeout: imageTimeout,
+			Summary: "pruned the backups",
+			Doc:     "Deletes expired backups without making a new one first.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.PruneBackups, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/claim", Role: users.Admin,
+			Summary: "began a new generation of the swarm",
+			Doc:     "Begins a new generation of the swarm, which makes it the one that a recovery chooses.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.ClaimBackups, nil),
 		handle(Endpoint{
 			Pattern: "POST /skep/v1/recovery", Role: users.Admin, AnyNode: true, MaxBody: mediumBody,
 			Summary: "began a recovery from a backup target",

@@ -25,8 +25,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
 
-// Plan finds the backups of all that a state needs. It makes the state use this target. The state must have its volume
-// records, and still its nodes.
+// Plan finds the backups of all that a state needs. It makes the state use this target, and completes its writes. The
+// state must have its volume records, and still its nodes.
 func (t *Target) Plan(
 	ctx context.Context, saved *Saved, list volumebackups.Lister, random io.Reader, now time.Time,
 ) (*skepv1.RecoveryPlan, error) {
@@ -37,18 +37,22 @@ func (t *Target) Plan(
 	s := store.Decode(saved.State.GetStore(), saved.Info.Index)
 	places, others := recoveryplan.Places(s)
 	r := &skepv1.Recovery{Target: name, SavedAt: timestamppb.New(saved.Info.CreatedAt), Places: places}
-	written, err := volumebackups.FindBackups(ctx, s, r, places, list, now)
+	writes, err := volumebackups.FindBackups(ctx, s, r, places, list, now)
 	if err != nil {
 		return nil, err
 	}
+	saved.Writes = append(saved.Writes, writes...)
+	if err := t.checkOneWriter(backups.OwnerOf(s), saved.Writes); err != nil {
+		return nil, err
+	}
+	last := slices.MaxFunc(saved.Writes, func(a, b *skepv1.BackupWriter) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
 	if r.Images, err = t.images(ctx, s, saved); err != nil {
 		return nil, err
 	}
 	r.Steps = recoveryplan.Steps(s, r)
 	plan := &skepv1.RecoveryPlan{
 		SwarmId: saved.Info.ClusterID, Snapshot: saved.Snapshot.ID, Version: saved.Info.Version, Recovery: r,
-		WrittenAt: timestamppb.New(slices.MaxFunc([]time.Time{written, saved.Snapshot.Time}, time.Time.Compare)),
-		Warnings:  slices.Concat(saved.Warnings, changes),
+		WrittenAt: last.GetTime(), Warnings: slices.Concat(saved.Warnings, changes),
 	}
 	for service := range s.Services() {
 		plan.Services = append(plan.Services, model.NameOf(service))

@@ -72,27 +72,51 @@ func (t *Target) with(ctx context.Context, path string, f func(*restic.Repositor
 
 // Saved is a state that a target has.
 type Saved struct {
-	Snapshot restic.Snapshot
+	Snapshot backups.Snapshot
 	Info     statebackup.Info
 	State    *api.Snapshot
 	// Warnings name the newer states that are damaged.
 	Warnings []string
+	// Writes are those of all generations of its swarm, as far as they have been read.
+	Writes []*skepv1.BackupWriter
 }
 
-// NewestState returns the newest state of the swarm that the request means.
+// CheckAccess returns an error unless the key and the credentials open the target.
+func (t *Target) CheckAccess(ctx context.Context) error {
+	return t.with(ctx, backups.SwarmPath, func(repo *restic.Repository) error {
+		_, err := t.states(ctx, repo)
+		return err
+	})
+}
+
+// states returns all snapshots of states; there is at least one.
+func (t *Target) states(ctx context.Context, repo *restic.Repository) ([]backups.Snapshot, error) {
+	all, err := repo.Snapshots(ctx)
+	switch kind := model.KindOf(err); {
+	case kind == model.NotFound || err == nil && len(all) == 0:
+		return nil, model.Errorf(model.NotFound, "%s has no state of a swarm: check the location. If the target was added without --all and "+
+			"--swarm, add it to a new swarm with `skep volume target add --key`, and use `skep volume restore`", t.req.GetLocation())
+	case kind == model.Denied:
+		return nil, model.Errorf(model.Precondition, "%v: pass the key that `skep volume target add` has written", err)
+	case err != nil:
+		return nil, model.Errorf(model.Precondition, "read the target: %v", err)
+	default:
+		return all, nil
+	}
+}
+
+// NewestState returns the newest state of the swarm and the generation that the request means.
 func (t *Target) NewestState(ctx context.Context) (saved *Saved, err error) {
 	err = t.with(ctx, backups.SwarmPath, func(repo *restic.Repository) error {
-		all, err := repo.Snapshots(ctx)
-		switch kind := model.KindOf(err); {
-		case kind == model.NotFound || err == nil && len(all) == 0:
-			return model.Errorf(model.NotFound, "%s has no state of a swarm: check the location. If the target was added without --all and "+
-				"--swarm, add it to a new swarm with `skep volume target add --key`, and use `skep volume restore`", t.req.GetLocation())
-		case kind == model.Denied:
-			return model.Errorf(model.Precondition, "%v: pass the key that `skep volume target add` has written", err)
-		case err != nil:
-			return model.Errorf(model.Precondition, "read the target: %v", err)
+		all, err := t.states(ctx, repo)
+		if err != nil {
+			return err
 		}
-		own, err := t.statesOfSwarm(ctx, repo, all)
+		ofSwarm, err := t.statesOfSwarm(ctx, repo, all)
+		if err != nil {
+			return err
+		}
+		own, writes, err := t.statesOfGeneration(ofSwarm)
 		if err != nil {
 			return err
 		}
@@ -104,7 +128,7 @@ func (t *Target) NewestState(ctx context.Context) (saved *Saved, err error) {
 			warnings = append(warnings, err.Error())
 		}
 		if err == nil {
-			saved.Warnings = warnings
+			saved.Warnings, saved.Writes = warnings, writes
 		}
 		return err
 	})
@@ -112,10 +136,10 @@ func (t *Target) NewestState(ctx context.Context) (saved *Saved, err error) {
 }
 
 // statesOfSwarm returns those of some snapshots that are of the swarm that the request means.
-func (t *Target) statesOfSwarm(ctx context.Context, repo *restic.Repository, all []restic.Snapshot) ([]restic.Snapshot, error) {
-	bySwarm := map[string][]restic.Snapshot{}
+func (t *Target) statesOfSwarm(ctx context.Context, repo *restic.Repository, all []backups.Snapshot) ([]backups.Snapshot, error) {
+	bySwarm := map[string][]backups.Snapshot{}
 	for _, s := range all {
-		id := strings.Join(append(s.Values(backups.SwarmTag), s.Values(backups.ExtraSwarmTag)...), "")
+		id := backups.SwarmOf(backups.StateWrite(s).GetSwarm())
 		if id == "" { // an early version has written it
 			saved, err := t.read(ctx, repo, s)
 			if errors.Is(err, errDamaged) {
@@ -124,6 +148,7 @@ func (t *Target) statesOfSwarm(ctx context.Context, repo *restic.Repository, all
 				return nil, err
 			}
 			id = saved.Info.ClusterID
+			s.Tags = append(s.Tags, backups.SwarmTag+"="+id)
 		}
 		bySwarm[id] = append(bySwarm[id], s)
 	}
@@ -148,7 +173,7 @@ func (t *Target) statesOfSwarm(ctx context.Context, repo *restic.Repository, all
 
 var errDamaged = errors.New("is damaged")
 
-func (t *Target) read(ctx context.Context, repo *restic.Repository, s restic.Snapshot) (*Saved, error) {
+func (t *Target) read(ctx context.Context, repo *restic.Repository, s backups.Snapshot) (*Saved, error) {
 	var sealed bytes.Buffer
 	err := repo.Dump(ctx, s.ID, "/"+backups.SwarmFile, &sealed)
 	if err != nil { // it counts as damaged only if it fails again while the target can be read

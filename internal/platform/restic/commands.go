@@ -7,14 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -22,37 +21,19 @@ import (
 // minutes, also with wrong credentials.
 const listTimeout = 80 * time.Second
 
-// Snapshot is one entry of `restic snapshots`.
-type Snapshot struct {
-	ID   string    `json:"id"`
-	Time time.Time `json:"time"`
-	Tags []string  `json:"tags"`
-}
-
-// Values returns the values of the tags NAME=VALUE with a name.
-func (s Snapshot) Values(name string) []string {
-	var values []string
-	for _, tag := range s.Tags {
-		if value, ok := strings.CutPrefix(tag, name+"="); ok {
-			values = append(values, value)
-		}
-	}
-	return values
-}
-
 // Snapshots returns all snapshots, oldest first. The error is of kind NotFound if the repository does not exist.
-func (r *Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
+func (r *Repository) Snapshots(ctx context.Context) ([]backups.Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("the target has not been read within %s", listTimeout))
 	defer cancel()
 	out, err := r.output(ctx, "snapshots", "--json", "--no-lock")
 	if err != nil {
 		return nil, err
 	}
-	var list []Snapshot
+	var list []backups.Snapshot
 	if err := json.Unmarshal(out, &list); err != nil {
 		return nil, fmt.Errorf("read the output of restic snapshots: %w", err)
 	}
-	slices.SortStableFunc(list, func(a, b Snapshot) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(list, func(a, b backups.Snapshot) int { return a.Time.Compare(b.Time) })
 	return list, nil
 }
 
@@ -68,7 +49,7 @@ func (r *Repository) Create(ctx context.Context) error {
 
 // Prepare creates the repository if it does not exist, or else removes the locks of runs that have died. It returns the
 // snapshots.
-func (r *Repository) Prepare(ctx context.Context) ([]Snapshot, error) {
+func (r *Repository) Prepare(ctx context.Context) ([]backups.Snapshot, error) {
 	list, err := r.Snapshots(ctx)
 	switch {
 	case model.KindOf(err) == model.NotFound:
@@ -142,39 +123,35 @@ func (r *Repository) Retag(ctx context.Context, id string, tags []string) error 
 	return err
 }
 
-// Expired returns the IDs of the snapshots with a tag, or with all of a list separated by commas, that are not the last
-// of one of the kept periods. keep maps hourly, daily and so on to a number. Those of the 24 hours before the newest do
-// not expire.
-func (r *Repository) Expired(ctx context.Context, tag string, keep map[string]int) ([]string, error) {
-	args := []string{"forget", "--json", "--dry-run", "--group-by", "", "--tag", tag, "--keep-within", "24h"}
-	for _, period := range slices.Sorted(maps.Keys(keep)) {
-		args = append(args, "--keep-"+period, strconv.Itoa(keep[period]))
-	}
-	out, err := r.output(ctx, args...)
-	if err != nil {
-		return nil, err
-	}
-	var groups []struct {
-		Remove []Snapshot `json:"remove"`
-	}
-	if err := json.Unmarshal(out, &groups); err != nil {
-		return nil, fmt.Errorf("read the output of restic forget: %w", err)
-	}
-	var ids []string
-	for _, g := range groups {
-		for _, s := range g.Remove {
-			ids = append(ids, s.ID)
-		}
-	}
-	return ids, nil
-}
-
 // Delete removes snapshots, and the data that only they use.
 func (r *Repository) Delete(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
 	return r.run(ctx, command{args: append([]string{"forget", "--prune", "--quiet"}, ids...)})
+}
+
+// Forget removes snapshots, and leaves their data for the next Delete.
+func (r *Repository) Forget(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	return r.run(ctx, command{args: append([]string{"forget", "--quiet"}, ids...)})
+}
+
+// Free is Delete for a target that may be full, and also removes the data that failed backups have left. It first deletes
+// whole files, which makes room for repacking the others.
+func (r *Repository) Free(ctx context.Context, ids []string) error {
+	if err := r.run(ctx, command{args: []string{"unlock"}}); err != nil { // a backup that has filled the target may have left its lock
+		return err
+	}
+	if err := r.Forget(ctx, ids); err != nil {
+		return err
+	}
+	if err := r.run(ctx, command{args: []string{"prune", "--quiet", "--max-repack-size", "0"}}); err != nil {
+		return err
+	}
+	return r.run(ctx, command{args: []string{"prune", "--quiet"}})
 }
 
 // Restore writes a snapshot, or only the given paths of it, into an empty directory, and verifies what it has written.

@@ -47,7 +47,7 @@ type backup struct {
 	size, files uint64
 	// fresh is set if no earlier snapshot may be a parent.
 	fresh bool
-	// heir is set if the snapshots without swarmTag belong to this swarm.
+	// heir is set if the snapshots without backups.SwarmTag belong to this swarm.
 	heir bool
 	// paused is the longest pause so far.
 	paused time.Duration
@@ -59,7 +59,7 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	if err != nil {
 		return nil, err
 	}
-	b := &backup{Call: c, order: order, config: config, holder: holder, tags: []string{modeTag + "=" + string(config.Mode)}}
+	b := &backup{Call: c, order: order, config: config, holder: holder, tags: []string{backups.ModeTag + "=" + string(config.Mode)}}
 	reports, err := b.selectPlaces(ctx)
 	if err != nil {
 		return nil, err
@@ -92,9 +92,13 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	if err != nil {
 		return nil, err
 	}
-	b.tags = append(b.tags, completeTag, bytesTag+"="+strconv.FormatUint(b.size, 10))
+	sizes, err := b.sizeTags(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b.tags = slices.Concat(b.tags, sizes, []string{backups.CompleteTag, backups.BytesTag + "=" + strconv.FormatUint(b.size, 10)})
 	if order.GetAcceptSize() {
-		b.tags = append(b.tags, acceptedTag)
+		b.tags = append(b.tags, backups.AcceptedTag)
 	}
 	if err := c.repo.Retag(ctx, b.snapshot, b.tags); err != nil {
 		return nil, err
@@ -104,7 +108,7 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 		return nil, err
 	}
 	reply.PausedMillis, reply.Repaired, reply.Places = uint64(b.paused.Milliseconds()), order.GetRepair(), reports
-	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return s.ID == order.GetLast() })
+	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s backups.Snapshot) bool { return s.ID == order.GetLast() })
 	return reply, nil
 }
 
@@ -135,7 +139,7 @@ func (b *backup) pass(ctx context.Context) error {
 
 // store stores one snapshot of the source, which is the parent of the next.
 func (b *backup) store(ctx context.Context) error {
-	stored, err := b.repo.Backup(ctx, b.source, append(slices.Clone(b.tags), incompleteTag))
+	stored, err := b.repo.Backup(ctx, b.source, append(slices.Clone(b.tags), backups.IncompleteTag))
 	b.snapshot, b.size, b.files, b.source.Parent = stored.ID, stored.Bytes, stored.Files, stored.ID
 	return err
 }
@@ -149,17 +153,17 @@ func (b *backup) volumeDirs() (dirs []string) {
 }
 
 // copyFiles reads the volumes while they are in use, and then what has changed while they are not.
-func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error {
+func (b *backup) copyFiles(ctx context.Context, earlier []backups.Snapshot) error {
 	checkpoint, err := b.checkpoint(ctx, earlier)
 	if err != nil {
 		return err
 	}
 	b.tags = append(b.tags, checkpointTag+"="+strconv.FormatInt(checkpoint.Time().Unix(), 10))
 	for _, v := range b.order.GetVolumes() {
-		b.tags = append(b.tags, volumeTag+"="+v.GetName())
+		b.tags = append(b.tags, backups.VolumeTag+"="+v.GetName())
 	}
 	for _, p := range b.directories {
-		b.tags = append(b.tags, directoryTag+"="+url.PathEscape(p.order.GetName()))
+		b.tags = append(b.tags, backups.DirectoryTag+"="+url.PathEscape(p.order.GetName()))
 	}
 	began := time.Now()
 	err = b.pass(ctx)
@@ -185,15 +189,15 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 }
 
 // checkpoint chooses the parent of the first pass, and makes restic notice the writes through mmap that followed it.
-func (b *backup) checkpoint(ctx context.Context, earlier []restic.Snapshot) (treecopy.Checkpoint, error) {
+func (b *backup) checkpoint(ctx context.Context, earlier []backups.Snapshot) (treecopy.Checkpoint, error) {
 	now, err := b.newCheckpoint()
 	if err != nil {
 		return now, err
 	}
 	for _, parent := range slices.Backward(earlier) {
-		seconds, err := strconv.ParseInt(value(parent, checkpointTag), 10, 64)
-		// The versions that set no swarmTag did not write mounted disks out, so their snapshots may lack writes through mmap.
-		unsynced := now.Mounted() && value(parent, swarmTag) == ""
+		seconds, err := strconv.ParseInt(parent.Value(checkpointTag), 10, 64)
+		// The versions that set no backups.SwarmTag did not write mounted disks out, so their snapshots may lack writes through mmap.
+		unsynced := now.Mounted() && parent.Value(backups.SwarmTag) == ""
 		if err != nil || seconds > now.Time().Unix() || b.fresh || unsynced || !b.owns(parent) {
 			continue
 		}

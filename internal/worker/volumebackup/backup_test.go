@@ -133,15 +133,15 @@ func TestManyFiles(t *testing.T) {
 }
 
 func TestOwnership(t *testing.T) {
-	untagged := restic.Snapshot{ID: "old", Tags: []string{completeTag}}
-	foreign := restic.Snapshot{ID: "foreign", Tags: []string{completeTag, "swarm=other", heirTag}}
-	claim := func(last string, earlier ...restic.Snapshot) *backup {
+	untagged := backups.Snapshot{ID: "old", Tags: []string{completeTag}}
+	foreign := backups.Snapshot{ID: "foreign", Tags: []string{completeTag, "swarm=other", heirTag}}
+	claim := func(last string, earlier ...backups.Snapshot) *backup {
 		b := &backup{order: &skepv1.BackupOrder{Swarm: "own", Last: last}}
 		b.claim(earlier)
 		return b
 	}
 	upgraded := claim("old", untagged, foreign)
-	made := restic.Snapshot{ID: "new", Tags: upgraded.tags}
+	made := backups.Snapshot{ID: "new", Tags: upgraded.tags}
 	if next := claim("new", untagged, foreign, made); !upgraded.owns(untagged) || !next.owns(untagged) || !next.owns(made) || next.owns(foreign) {
 		t.Errorf("an upgraded swarm must own its untagged backups, and no others: %q", upgraded.tags)
 	}
@@ -151,12 +151,12 @@ func TestOwnership(t *testing.T) {
 }
 
 func TestOrderSurvivesAWrongClock(t *testing.T) {
-	var all []restic.Snapshot
+	var all []backups.Snapshot
 	for i, day := range []int{1, 9, 2, 3, 10} {
 		b := &backup{order: &skepv1.BackupOrder{Swarm: "own"}}
 		b.claim(all)
-		all = append(all, restic.Snapshot{ID: strconv.Itoa(i), Time: time.Unix(int64(day)*86400, 0), Tags: append(b.tags, completeTag)})
-		slices.SortFunc(all, func(a, b restic.Snapshot) int { return a.Time.Compare(b.Time) })
+		all = append(all, backups.Snapshot{ID: strconv.Itoa(i), Time: time.Unix(int64(day)*86400, 0), Tags: append(b.tags, completeTag)})
+		slices.SortFunc(all, func(a, b backups.Snapshot) int { return a.Time.Compare(b.Time) })
 	}
 	for i, b := range backupsOf(all) {
 		if b.GetSnapshot() != strconv.Itoa(i) {

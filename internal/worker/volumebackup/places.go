@@ -48,7 +48,7 @@ func (c *Call) Measure(ctx context.Context, order *skepv1.BackupOrder) (reports 
 	return reports, nil
 }
 
-// inspect examines a place. It measures one that is limited, or if it is asked to.
+// inspect examines a place. It measures it if it is asked to.
 func (c *Call) inspect(ctx context.Context, order *skepv1.PlaceOrder, measure bool) (*place, error) {
 	p := &place{order: order, report: &skepv1.PlaceReport{Name: order.GetName()}}
 	f, err := c.openPlace(ctx, order)
@@ -83,7 +83,7 @@ func (c *Call) inspect(ctx context.Context, order *skepv1.PlaceOrder, measure bo
 			return p, err
 		}
 	}
-	if measure || order.GetLimited() {
+	if measure {
 		err = p.measure(ctx, f)
 	}
 	p.report.Mounts = slices.DeleteFunc(p.report.Mounts, p.isNested)
@@ -168,30 +168,22 @@ func (p *place) isNested(path string) bool {
 	return slices.ContainsFunc(p.nested(), func(rel string) bool { return hostpath.Within(filepath.Join(p.path, rel), path) })
 }
 
-// measure sums up the space that the files of the open place use. For a limited one, it stops at the limit.
+// measure sums up the space that the files of the open place use.
 func (p *place) measure(ctx context.Context, f *os.File) error {
-	errTooLarge := errors.New("too large")
 	skipped := p.nested()
 	for _, point := range p.report.GetMounts() {
 		rel, _ := filepath.Rel(p.path, point) // it is below
 		skipped = append(skipped, rel)
 	}
-	err := safepath.WalkFD(ctx, int(f.Fd()), func(e *safepath.Entry) error {
+	return safepath.WalkFD(ctx, int(f.Fd()), func(e *safepath.Entry) error {
 		switch isSkipped := slices.Contains(skipped, e.Path); {
 		case isSkipped && e.Is(unix.S_IFDIR):
 			return fs.SkipDir
 		case !isSkipped && e.Is(unix.S_IFREG):
 			p.report.Bytes += uint64(min(e.Stat.Size, e.Stat.Blocks*512))
 		}
-		if p.order.GetLimited() && p.report.GetBytes() > backups.SizeLimit {
-			return errTooLarge
-		}
 		return nil
 	})
-	if errors.Is(err, errTooLarge) {
-		p.report.Omission, err = skepv1.PlaceReport_TOO_LARGE, nil
-	}
-	return err
 }
 
 // selectPlaces finds the directories of the backup, and removes from its order the volumes that are left out.

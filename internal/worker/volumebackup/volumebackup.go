@@ -6,21 +6,15 @@
 package volumebackup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 
 	units "github.com/docker/go-units"
 	"golang.org/x/sys/unix"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
@@ -31,24 +25,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// The tags of snapshots. Those in the second group have values.
-const (
-	completeTag   = "skep"
-	incompleteTag = "skep-incomplete"
-	acceptedTag   = "size-accepted"
-	// heirTag says that the swarm of this backup has also made those without swarmTag.
-	heirTag = "owns-untagged"
-
-	modeTag       = "mode"
-	bytesTag      = "bytes"
-	volumeTag     = "volume"
-	directoryTag  = "directory"
-	checkpointTag = "checkpoint"
-	swarmTag      = backups.SwarmTag
-	primaryTag    = "primary-slot"
-	// afterTag is the highest rank among the backups that were made earlier.
-	afterTag = "after"
-)
+// checkpointTag has the time at which the file systems were written to disk before the first pass of a backup.
+const checkpointTag = "checkpoint"
 
 // dumpFile is the name of the only file in a dump's snapshot.
 const dumpFile = "dump"
@@ -103,58 +81,7 @@ func (c *Call) List(ctx context.Context) ([]*skepv1.VolumeBackup, error) {
 	if model.KindOf(err) == model.NotFound {
 		return nil, nil
 	}
-	return backupsOf(all), err
-}
-
-// value returns the value of a tag, or "".
-func value(s restic.Snapshot, tag string) string { return strings.Join(s.Values(tag), "") }
-
-// rank orders snapshots as they were made, even if a clock was wrong.
-func rank(s restic.Snapshot) int64 {
-	after, _ := strconv.ParseInt(value(s, afterTag), 10, 64) // most have none
-	return max(s.Time.UnixNano(), after+1)
-}
-
-func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
-	var list []*skepv1.VolumeBackup
-	byRank := func(a, b restic.Snapshot) int { return cmp.Compare(rank(a), rank(b)) }
-	for _, s := range slices.SortedStableFunc(slices.Values(snapshots), byRank) {
-		if slices.Contains(s.Tags, completeTag) {
-			size, _ := strconv.ParseUint(value(s, bytesTag), 10, 64)      // zero if a user has removed the tag
-			primary, _ := strconv.ParseUint(value(s, primaryTag), 10, 64) // zero without the tag
-			list = append(list, &skepv1.VolumeBackup{
-				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: value(s, modeTag), Volumes: s.Values(volumeTag),
-				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag), Swarm: value(s, swarmTag), PrimarySlot: primary,
-				Directories: directoriesOf(s),
-			})
-		}
-	}
-	for _, s := range snapshots {
-		markSuperseded(list, value(s, backups.SupersedesTag), value(s, backups.SuccessorTag))
-	}
-	return list
-}
-
-func directoriesOf(s restic.Snapshot) (paths []string) {
-	for _, value := range s.Values(directoryTag) {
-		if path, err := url.PathUnescape(value); err == nil {
-			paths = append(paths, path)
-		}
-	}
-	return paths
-}
-
-// markSuperseded names the successor in the backup with an ID, if the list has it, and in the earlier ones of its swarm.
-func markSuperseded(list []*skepv1.VolumeBackup, id, successor string) {
-	if id == "" {
-		return
-	}
-	last := slices.IndexFunc(list, func(b *skepv1.VolumeBackup) bool { return b.GetSnapshot() == id })
-	for _, b := range list[:last+1] {
-		if b.GetSwarm() == list[last].GetSwarm() {
-			b.Superseded, b.Successor = true, successor
-		}
-	}
+	return backups.In(all), err
 }
 
 // ErrNoRoom is wrapped by the error of Unpack for a backup that is too large.

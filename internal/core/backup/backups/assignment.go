@@ -37,7 +37,7 @@ func (inv *Inventory) addOwnSlots(service *api.Service, uses []*use) {
 		}
 	}
 	for _, u := range uses {
-		isLeftToWriter := c.all != nil && (u.GetKind() == skepv1.Place_VOLUME && u.mount.GetReadonly() || inv.writerOf(u) != nil)
+		isLeftToWriter := c.all != nil && inv.writerOf(u) != nil
 		if !u.isStorable() || !c.ownStores(u.Place, u.mount) || isLeftToWriter {
 			continue
 		}
@@ -61,7 +61,7 @@ func (inv *Inventory) store(slot *Slot, u *use) {
 	if u.volume != nil {
 		slot.Volumes = append(slot.Volumes, u.volume)
 	}
-	// A place that has outgrown the limit must not drop out of its backups.
+	// A place that has been stored must not drop out of its backups when it is mounted from the network.
 	isLimited := !Contains(slot.Status.GetGood(), u.GetName()) && !slices.ContainsFunc(inv.usesAt[u.location()], func(other *use) bool {
 		return slices.Contains(other.include, other.GetPath())
 	})
@@ -120,11 +120,13 @@ func (inv *Inventory) addGroups() {
 // without one.
 type repositoryOwner struct{ nodeID, stack, service string }
 
-func (u *use) ownerKey() repositoryOwner {
-	if stack := stackname.FromLabel(u.spec.GetAnnotations()); stack != "" {
-		return repositoryOwner{nodeID: u.GetNodeId(), stack: stack}
+func (u *use) ownerKey() repositoryOwner { return ownerKey(u.GetNodeId(), u.spec) }
+
+func ownerKey(nodeID string, spec *api.ServiceSpec) repositoryOwner {
+	if stack := stackname.FromLabel(spec.GetAnnotations()); stack != "" {
+		return repositoryOwner{nodeID: nodeID, stack: stack}
 	}
-	return repositoryOwner{nodeID: u.GetNodeId(), service: u.GetService()}
+	return repositoryOwner{nodeID: nodeID, service: spec.GetAnnotations().GetName()}
 }
 
 // isLinked reports whether two uses on one node must be stored at the same moment.
@@ -137,7 +139,7 @@ func overlap(a, b string) bool {
 	return a == b || IsDirectory(a) && IsDirectory(b) && hostpath.Overlap(a, b)
 }
 
-// groupSlot returns the empty backups of a group. They keep their name when services join it.
+// groupSlot returns the empty backups of a group. They are named after the member that has had the last one.
 func (inv *Inventory) groupSlot(group []*use) *Slot {
 	series := func(u *use) Series { return Series{u.record.GetService(), u.record.GetSlot(), true} }
 	lastGood := func(u *use) int64 { return series(u).Status(inv.s).GetGood().GetStartedAt().GetSeconds() }
@@ -146,7 +148,7 @@ func (inv *Inventory) groupSlot(group []*use) *Slot {
 		return cmp.Or(cmp.Compare(lastGood(b), lastGood(a)), cmp.Compare(isJob(a), isJob(b)), cmp.Compare(series(a).Path(), series(b).Path()))
 	})
 	slot := &Slot{
-		Service: first.owner, Record: first.record, All: true, Status: series(first).Status(inv.s), Target: inv.all,
+		Service: first.owner, Record: first.record, series: series(first), Status: series(first).Status(inv.s), Target: inv.all,
 		Labels: map[string]string{volumespec.BackupLabel: defaultSchedule}, PauseLimit: DefaultPauseLimit,
 		isShadowed: first.hasOwn,
 	}

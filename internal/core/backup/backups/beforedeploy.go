@@ -77,7 +77,7 @@ func BeforeDeploy(s *store.Snapshot, stack string, list []Deployed) (_ *skepv1.D
 // beforeDeploy returns the backups of a service: those of its labels, or else those of --all. It has none without data.
 func (inv *Inventory) beforeDeploy(service string) ([]Slot, error) {
 	slots := slices.DeleteFunc(inv.SlotsOf(service), func(slot Slot) bool { return slot.Surplus })
-	if own := slices.DeleteFunc(slices.Clone(slots), func(slot Slot) bool { return slot.All }); len(own) > 0 {
+	if own := slices.DeleteFunc(slices.Clone(slots), func(slot Slot) bool { return !slot.HasLabels }); len(own) > 0 {
 		return own, nil
 	}
 	if len(slots) > 0 || inv.AwaitsTask(service) {

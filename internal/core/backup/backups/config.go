@@ -23,6 +23,8 @@ const (
 	TargetLabel = volumespec.BackupLabel + ".to"
 	KeepLabel   = volumespec.BackupLabel + ".keep"
 	ModeLabel   = volumespec.BackupLabel + ".mode"
+	// TestIntervalLabel has the time between restore tests.
+	TestIntervalLabel = volumespec.BackupTestLabel + "-interval"
 )
 
 // Mode is how a backup becomes consistent.
@@ -42,8 +44,6 @@ const (
 	defaultSchedule = "0 3 * * *"
 	// DefaultPauseLimit bounds the pause of a backup that no label has asked for.
 	DefaultPauseLimit = 30 * time.Second
-	// SizeLimit is the size in bytes up to which a place is stored that no label has asked for.
-	SizeLimit = 50 << 30
 )
 
 // Config is what the labels of a service say about its backups.
@@ -55,6 +55,8 @@ type Config struct {
 	Keep                      map[string]int
 	Mode                      Mode
 	Dump, Before, After, Test []containeropt.Hook
+	// TestInterval is 0 for the default, which depends on the size.
+	TestInterval time.Duration
 }
 
 // Labels returns those of a service's labels that configure backups.
@@ -80,7 +82,7 @@ func ParseConfig(labels map[string]string) (Config, error) {
 		}
 	}
 	if c.Keep == nil {
-		c.Keep, _ = parseKeep(defaultKeep) // it is valid
+		c.Keep, _ = ParseKeep(defaultKeep) // it is valid
 	}
 	implied := Pause
 	switch hooks := len(c.Before)+len(c.After) > 0; {
@@ -117,7 +119,9 @@ func (c *Config) set(key, value, zone string) (err error) {
 	case TargetLabel:
 		c.Target, err = strings.ToLower(value), CheckName(value)
 	case KeepLabel:
-		c.Keep, err = parseKeep(value)
+		c.Keep, err = ParseKeep(value)
+	case TestIntervalLabel:
+		c.TestInterval, err = parseInterval(value)
 	case ModeLabel:
 		if c.Mode = Mode(value); !slices.Contains([]Mode{Pause, Stop, Hooks, Dump}, c.Mode) {
 			err = errors.New("it must be pause, stop, hooks or dump")
@@ -178,7 +182,8 @@ func withPipefail(command []string) []string {
 
 var keepPart = regexp.MustCompile(`^([1-9][0-9]{0,3})([hdwmy])$`)
 
-func parseKeep(value string) (map[string]int, error) {
+// ParseKeep reads the value of KeepLabel.
+func ParseKeep(value string) (map[string]int, error) {
 	keep := map[string]int{}
 	for part := range strings.SplitSeq(strings.ToLower(value), ",") {
 		match := keepPart.FindStringSubmatch(strings.TrimSpace(part))
@@ -192,4 +197,18 @@ func parseKeep(value string) (map[string]int, error) {
 		keep[period], _ = strconv.Atoi(match[1]) // the pattern has checked it
 	}
 	return keep, nil
+}
+
+func parseInterval(value string) (time.Duration, error) {
+	match := keepPart.FindStringSubmatch(strings.ToLower(value))
+	if match == nil || match[2] == "y" {
+		return 0, errors.New("it must be a number of hours, days, weeks or months, such as 12h, 1d, 2w or 3m")
+	}
+	const day = 24 * time.Hour
+	count, _ := strconv.Atoi(match[1]) // the pattern has checked it
+	unit := map[string]time.Duration{"h": time.Hour, "d": day, "w": 7 * day, "m": 30 * day}[match[2]]
+	if count > int(maxTestInterval/unit) {
+		return 0, errors.New("it must be at most ten years")
+	}
+	return time.Duration(count) * unit, nil
 }

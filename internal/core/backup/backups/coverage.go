@@ -132,24 +132,6 @@ func (s Slot) Awaiting() []string {
 	})
 }
 
-// Unrecorded returns the sources of the volumes that a slot's service mounts, and that backups of files lack because no
-// task has started on them beside the slot's other volumes.
-func (s Slot) Unrecorded() []string {
-	c := selectionOf(s.Service.GetSpec(), nil)
-	return slices.DeleteFunc(localSources(s.Service.GetSpec().GetTask()), func(source string) bool {
-		return s.All || s.Config.Mode == Dump || c.excludes(source) ||
-			slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
-	})
-}
-
-// Omitted returns the replicas that Slots leaves out, because their nodes have none of the volumes that the service
-// writes to now.
-func Omitted(s *store.Snapshot, service *api.Service) []*skepv1.SlotVolumes {
-	return slices.DeleteFunc(volumes.List(s, model.NameOf(service)), func(record *skepv1.SlotVolumes) bool {
-		return record.GetCurrent() == nil || volumes.Surplus(s, record) || len(Volumes(Slot{Service: service, Record: record})) > 0
-	})
-}
-
 // Restorable returns those of a backup's volumes that a restore in place replaces: the ones that the slot's service
 // mounts, or all if there is no such service. named is what the user asked for.
 func Restorable(s *store.Snapshot, slot *skepv1.Slot, b *skepv1.VolumeBackup, named string) ([]string, error) {

@@ -15,17 +15,14 @@ import (
 )
 
 const (
-	// TestInterval is the time between restore tests.
-	TestInterval = 7 * 24 * time.Hour
 	// CheckInterval is the time between checks that the repository still holds the last backup.
 	CheckInterval = time.Hour
 	// The first retry follows a failure after firstRetry. The delay doubles up to lastRetry.
 	firstRetry = 5 * time.Minute
 	lastRetry  = 6 * time.Hour
-	// A backup is late after lateAfter, or after hungAfter while it runs. A test is late after untestedAfter.
-	lateAfter     = time.Hour
-	hungAfter     = 24 * time.Hour
-	untestedAfter = 24 * time.Hour
+	// A backup is late after lateAfter, or after hungAfter while it runs.
+	lateAfter = time.Hour
+	hungAfter = 24 * time.Hour
 	// maxAhead is how far a stored time may lie in the future before it counts as written by a wrong clock.
 	maxAhead = time.Hour
 	// maxText bounds errors and warnings, which may come from a node.
@@ -50,7 +47,7 @@ const (
 func (s Slot) Enrolled(clock time.Time) *skepv1.BackupStatus {
 	status := model.Clone(s.Status)
 	if s.Status.GetTarget() != s.Target.GetName() {
-		status = &skepv1.BackupStatus{Slot: volumes.SlotOf(s.Record), All: s.All, Target: s.Target.GetName(), Since: timestamppb.New(clock)}
+		status = &skepv1.BackupStatus{Slot: volumes.SlotOf(s.series), All: s.series.All, Target: s.Target.GetName(), Since: timestamppb.New(clock)}
 	} else {
 		status.ScheduleSince = s.scheduleSince(clock)
 	}
@@ -72,7 +69,7 @@ func (s Slot) scheduleSince(clock time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(clock)
 }
 
-// Due returns the work that is due at a wall clock time. Missed backups are made up once.
+// Due returns the most urgent work that is due at a wall clock time. Missed backups are made up once.
 func (s Slot) Due(clock time.Time) Work {
 	if work := s.scheduled(clock); work == Enroll || s.Doubt == "" { // an enrolled slot is reported when it is late
 		return work
@@ -88,12 +85,10 @@ func (s Slot) scheduled(clock time.Time) Work {
 		return Nothing
 	case status.GetTarget() != s.Target.GetName(), status.GetSchedule() != s.Config.Schedule.String():
 		return Enroll
-	case status.GetBackupsRequested() > status.GetLast().GetRequests():
+	case status.GetBackupsRequested() > status.GetLast().GetRequests(), !s.NextBackup(clock).After(clock):
 		return Backup
-	case status.GetGood() != nil && (status.GetTestsRequested() > status.GetLastTest().GetRequests() || !s.nextTest(clock).After(clock)):
-		return Test // first, or backups that follow each other without a gap would never be tested
-	case !s.NextBackup(clock).After(clock):
-		return Backup
+	case s.wantsTest(clock):
+		return Test
 	case status.GetGood() != nil && !s.nextCheck(clock).After(clock):
 		return Check
 	default:
@@ -135,6 +130,8 @@ func (s Slot) NextBackup(clock time.Time) time.Time {
 	last := s.Status.GetLast()
 	next := s.after(cmp.Or(last.GetStartedAt(), s.Status.GetSince()), clock)
 	switch failed := last.GetError() != "" && last.GetSnapshot() == ""; { // a retry would not add a volume that a backup lacks
+	case last.GetFinal(): // a scheduled time that has passed during the attempt would repeat it at once
+		return s.after(last.GetEndedAt(), clock)
 	case failed && retryAt(last, clock).Before(next):
 		return retryAt(last, clock)
 	case last.GetError() == "" && !StoredNothing(last) && s.Status.GetGood() == nil && s.Status.GetMissing() != nil:
@@ -151,33 +148,6 @@ func (s Slot) nextCheck(clock time.Time) time.Time {
 	}
 	return slices.MaxFunc([]time.Time{past(last.GetEndedAt(), clock), past(s.Status.GetGood().GetEndedAt(), clock)}, time.Time.Compare).
 		Add(CheckInterval)
-}
-
-// Untestable returns why the test command cannot run on the last good backup; "" if it can, or if there is no command.
-func (s Slot) Untestable() string {
-	switch {
-	case s.Config.Test == nil:
-		return ""
-	case s.Config.Mode == Dump && !s.Status.GetGood().GetDump():
-		return "the backup holds files instead of a dump: start the replica, and make a new backup"
-	case s.Task == nil: // only the scheduler decides how a task is confined
-		return "the replica has no task: start it"
-	default:
-		return ""
-	}
-}
-
-// nextTest returns when the next restore test is due. The first follows the first backup.
-func (s Slot) nextTest(clock time.Time) time.Time {
-	last := s.Status.GetLastTest()
-	switch {
-	case last.GetSkipped() && s.Untestable() == "",
-		last.GetError() == "" && s.Status.GetGoodTest() == nil && s.Status.GetMissing() != nil: // the tested backup is gone
-		return clock
-	case last.GetError() != "" && !last.GetSkipped():
-		return retryAt(last, clock)
-	}
-	return past(last.GetStartedAt(), clock).Add(TestInterval)
 }
 
 // LateSince returns when a backup became due that has been missing for too long, or the zero time.
@@ -215,22 +185,6 @@ func (s Slot) FailingSince(clock time.Time) time.Time {
 	return last.GetStartedAt().AsTime()
 }
 
-// UntestedSince returns when a restore test became due that has been missing for too long, or the zero time.
-func (s Slot) UntestedSince(clock time.Time) time.Time {
-	if s.Status.GetGood() == nil || s.Status.GetLastTest().GetError() != "" {
-		return time.Time{}
-	}
-	due := s.nextTest(clock)
-	if s.Status.GetLastTest() == nil {
-		due = s.after(s.Status.GetSince(), clock)
-	}
-	good := s.Status.GetGood()
-	if clock.Sub(due) <= untestedAfter || good.GetNumber() == 1 && clock.Sub(good.GetEndedAt().AsTime()) <= untestedAfter {
-		return time.Time{}
-	}
-	return due
-}
-
 // Shorten bounds a text that is stored, and may come from a node.
 func Shorten(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
 
@@ -247,10 +201,11 @@ func Follow(previous, r *skepv1.BackupResult) *skepv1.BackupResult {
 // Finish records the result of a backup or a test in a status. began is the status that it began with.
 func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResult) {
 	last, good := &status.LastTest, &status.GoodTest
-	status.RunningSince, status.TestingSince = nil, nil
-	if r.Requests = began.GetTestsRequested(); work == Backup {
+	if work == Backup {
 		last, good, r.Requests = &status.Last, &status.Good, began.GetBackupsRequested()
-		status.AcceptSize = status.GetAcceptSize() && !began.GetAcceptSize()
+		status.RunningSince, status.AcceptSize = nil, status.GetAcceptSize() && !began.GetAcceptSize()
+	} else {
+		status.TestingSince, r.Requests = nil, began.GetTestsRequested()
 	}
 	requested := r.GetRequests() > (*last).GetRequests()
 	if *last = Follow(*last, r); r.GetError() != "" || StoredNothing(r) {

@@ -56,10 +56,10 @@ func (inv *Inventory) above(at location) (list []*use) {
 	return list
 }
 
-// writerOf returns the use of a service that writes to the directory of a reader, or to the nearest one above it, and
+// writerOf returns the use of a service that writes to the place of a reader, or to the nearest directory above it, and
 // whose backups have that; or nil.
 func (inv *Inventory) writerOf(reader *use) *use {
-	if reader.GetKind() != skepv1.Place_DIRECTORY || !reader.mount.GetReadonly() {
+	if !reader.mount.GetReadonly() {
 		return nil
 	}
 	for _, u := range slices.Backward(slices.Concat(inv.above(reader.location()), inv.usesAt[reader.location()])) {
@@ -105,7 +105,7 @@ func (inv *Inventory) orderDirectory(order *skepv1.PlaceOrder, nodeID string, be
 	for _, u := range below {
 		switch nested := (location{nodeID, u.GetName()}); {
 		case u.GetNodeId() != "" && u.GetNodeId() != nodeID, slices.Contains(order.GetNested(), u.GetName()):
-		case inv.stored[nested] != nil, inv.isExcludedByAll(nested, same):
+		case inv.stored[nested] != nil, u.isOversized, inv.isExcludedByAll(nested, same):
 			order.Nested = append(order.Nested, u.GetName())
 		default:
 			order.Written = order.GetWritten() || writes(u)

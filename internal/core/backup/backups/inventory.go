@@ -29,6 +29,8 @@ type Inventory struct {
 
 	uses  []*use
 	slots []*Slot
+	// unstarted are the volumes that a slot has begun to mount, and that no task of it has started on yet.
+	unstarted []*use
 	// usesAt has the uses of each location.
 	usesAt map[location][]*use
 	// stored has the slot whose backups store each location.
@@ -52,6 +54,10 @@ type use struct {
 	record *skepv1.SlotVolumes
 	// volume is nil for a directory.
 	volume *skepv1.LocalVolume
+	// isAsked is set if a target with --all or a label asks for its backups.
+	isAsked bool
+	// isOversized is set if it waits for the user to include it, and isDismissed if it may lack a backup.
+	isOversized, isDismissed bool
 }
 
 func (u *use) location() location { return location{u.GetNodeId(), u.GetName()} }
@@ -85,10 +91,13 @@ func Take(s *store.Snapshot) *Inventory {
 	for _, u := range inv.uses {
 		usesOf[u.owner], inv.usesAt[u.location()] = append(usesOf[u.owner], u), append(inv.usesAt[u.location()], u)
 	}
+	choices := dismissed().Get(inv.s)
+	inv.holdOversized(choices.GetOversized())
 	for _, service := range services {
 		inv.addOwnSlots(service, usesOf[service])
 	}
 	inv.addGroups()
+	inv.continueSeries()
 	inv.orderDirectories()
 	holds, recovery := holds.List(s), recoveries.Get(s)
 	for _, slot := range inv.slots {
@@ -97,7 +106,12 @@ func Take(s *store.Snapshot) *Inventory {
 		}
 	}
 	for _, u := range inv.uses {
-		u.describe(inv.stored[u.location()])
+		slot := inv.stored[u.location()]
+		u.describe(slot)
+		u.judge(slot, choices.GetKeys())
+		if slot != nil && volumespec.IsImplicit(u.mount) {
+			slot.Unguarded = append(slot.Unguarded, u.GetName())
+		}
 	}
 	return inv
 }
@@ -112,7 +126,9 @@ func (inv *Inventory) addUses(service *api.Service) {
 		})
 	}
 	for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
-		switch u := (use{Place: c.place(m, inv.targets), selection: c, owner: service, mount: m}); {
+		u := use{Place: c.place(m, inv.targets), selection: c, owner: service, mount: m}
+		u.isAsked = inv.all != nil || c.ownStores(u.Place, m)
+		switch {
 		case u.Place == nil:
 		case u.GetKind() == skepv1.Place_VOLUME:
 			inv.addVolume(u, records)
@@ -127,9 +143,15 @@ func (inv *Inventory) addUses(service *api.Service) {
 // addVolume adds a use for each copy of a volume that the slots of a service have.
 func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
 	var added []location
+	var unstarted []*use
 	for _, record := range records {
 		current := record.GetCurrent()
 		i := slices.IndexFunc(current.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetSource() == template.mount.GetSource() })
+		if i < 0 && current != nil {
+			u := template
+			u.Place = proto.CloneOf(u.Place)
+			u.Hostname, unstarted = current.GetHostname(), append(unstarted, &u)
+		}
 		if i < 0 || slices.Contains(added, location{current.GetNodeId(), current.GetVolumes()[i].GetName()}) {
 			continue
 		}
@@ -147,16 +169,28 @@ func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
 	}
 	for _, gap := range gaps(inv.s, template.spec) {
 		if slices.Contains(gap.Sources, template.mount.GetSource()) {
-			u := template
-			u.Place = proto.CloneOf(u.Place)
-			u.uncover(gap.explain())
-			inv.uses, added = append(inv.uses, &u), append(added, location{})
-			break
+			inv.addGap(template, gap)
+			return
 		}
 	}
-	if len(added) == 0 && !template.mount.GetReadonly() {
-		inv.uses = append(inv.uses, &template)
+	if template.mount.GetReadonly() {
+		return
 	}
+	if len(added) == 0 {
+		inv.uses = append(inv.uses, &template)
+	} else {
+		inv.unstarted = append(inv.unstarted, unstarted...)
+	}
+}
+
+// addGap adds a volume that its node cannot back up.
+func (inv *Inventory) addGap(u use, gap Gap) {
+	u.Place = proto.CloneOf(u.Place)
+	if u.dumps() { // the gap prevents the dump too
+		u.Coverage, u.isAsked = skepv1.Place_COVERED, true
+	}
+	u.uncover(gap.explain())
+	inv.uses = append(inv.uses, &u)
 }
 
 func (inv *Inventory) isHome(at location) bool {
@@ -203,7 +237,7 @@ func (u *use) describe(slot *Slot) {
 		u.uncover("its backups are misconfigured", slot.Err.Error())
 		return
 	}
-	u.Target, u.Slot, u.All = slot.Target.GetName(), volumes.SlotOf(slot.Record), slot.All
+	u.Target, u.Slot, u.All = slot.Target.GetName(), volumes.SlotOf(slot.series), slot.series.All
 	good := slot.Status.GetGood()
 	if good != nil && includes(good, u.record, u.GetName()) {
 		u.BackedUpAt, u.TestedAt = good.GetStartedAt(), slot.Status.GetGoodTest().GetStartedAt()
@@ -240,6 +274,21 @@ func (inv *Inventory) Uncovered(service string) []*skepv1.Place {
 	return slices.DeleteFunc(inv.Places(), func(p *skepv1.Place) bool {
 		return p.GetCoverage() != skepv1.Place_NOT_COVERED || service != "" && p.GetService() != service
 	})
+}
+
+// Unstarted returns the places that the labels of a service ask for, and that are not stored until a task has started on
+// them.
+func (inv *Inventory) Unstarted() (list []*skepv1.Place) {
+	for _, u := range slices.Concat(inv.uses, inv.unstarted) {
+		if u.hasOwn && u.awaitsTask() && inv.sees(u.owner) {
+			list = append(list, u.Place)
+		}
+	}
+	return list
+}
+
+func (u *use) awaitsTask() bool {
+	return u.record == nil && !u.GetProblem() && (u.GetCoverage() == skepv1.Place_COVERED || u.dumps() && u.GetKind() == skepv1.Place_VOLUME)
 }
 
 // AwaitsTask reports whether a service has a place that is meant to be stored, and on which no task has started.

@@ -56,7 +56,7 @@ func (inv *Inventory) CheckUnneeded(list []*skepv1.BackupStatus) error {
 	for _, p := range inv.Places() {
 		has := func(status *skepv1.BackupStatus) bool { return Contains(status.GetGood(), p.GetName()) }
 		if p.GetBackedUpAt() == nil && p.GetCoverage() != skepv1.Place_EXCLUDED && slices.ContainsFunc(list, has) {
-			return model.Errorf(model.Precondition, "these are the only backups of %s, which service %s mounts: first run `skep backup now --all`",
+			return model.Errorf(model.Precondition, "these are the only backups of %s, which service %s mounts: first run `skep backup now`",
 				Title(p), p.GetService())
 		}
 	}

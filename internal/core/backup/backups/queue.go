@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Queue identifies the work that runs one at a time. Each tenant has its own, so that none waits for another, and restore
-// tests do not delay backups.
+// Queue identifies the work that takes turns. Each tenant has its own, so that none waits for another, and restore tests
+// do not delay backups.
 type Queue struct {
 	Tenant, NodeID string
 	Tests          bool
@@ -57,11 +57,8 @@ func InProgress(s *store.Snapshot) []*skepv1.BackupStatus {
 // nothing does. The text names nothing of another tenant. running is the result of InProgress.
 func (s Slot) Waiting(state *store.Snapshot, running []*skepv1.BackupStatus, clock time.Time) (text string, since time.Time) {
 	due := s.scheduled(clock)
-	own, _ := Running(s.Status)
-	if own == Test && (s.Status.GetBackupsRequested() > s.Status.GetLast().GetRequests() || !s.NextBackup(clock).After(clock)) {
-		due = Backup
-	}
-	if s.Err != nil || due != Backup && due != Test || own == due || own == Backup {
+	isRunning := s.Status.GetRunningSince() != nil || due == Test && s.Status.GetTestingSince() != nil
+	if due != Backup && due != Test || isRunning {
 		return "", time.Time{}
 	}
 	if s.Doubt != "" {
@@ -75,7 +72,7 @@ func (s Slot) Waiting(state *store.Snapshot, running []*skepv1.BackupStatus, clo
 			other.Record, _ = (&Inventory{s: state}).siteOf(volumes.Service(state, status.GetSlot()))
 		}
 		name := volumes.SlotName(status.GetSlot())
-		if SeriesOf(status) == s.Series() || other.Queue(owners, work) == s.Queue(owners, due) {
+		if other.Queue(owners, work) == s.Queue(owners, due) {
 			return fmt.Sprintf("the %s of %s waits for the %s of %s on node %s, which `skep volume cancel %[4]s` ends",
 				due.Noun(), volumes.SlotName(s.Record), work.Noun(), name, s.Record.GetCurrent().GetHostname()), began.AsTime()
 		}

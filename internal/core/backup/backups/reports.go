@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,6 +11,9 @@ import (
 
 // maxMounts bounds the file systems that a report names.
 const maxMounts = 8
+
+// tooLarge is why a place is not covered that exceeds the limit of that release.
+const tooLarge = "it has more than 50 GiB, which Skep 1.2 left out"
 
 // Notable returns those of a node's reports that leave out a place of a slot, in whole or in part, in a bounded form.
 func Notable(slot Slot, reports []*skepv1.PlaceReport) (list []*skepv1.PlaceReport) {
@@ -52,7 +54,7 @@ func ApplyReport(p *skepv1.Place, report *skepv1.PlaceReport) {
 	switch report.GetOmission() {
 	case skepv1.PlaceReport_NONE:
 	case skepv1.PlaceReport_TOO_LARGE:
-		u.uncover(fmt.Sprintf("it has more than %d GiB", SizeLimit>>30), choice)
+		u.uncover(tooLarge, choice)
 	case skepv1.PlaceReport_NETWORK:
 		u.uncover("it is on a network file system", choice)
 	case skepv1.PlaceReport_MISSING:

@@ -1,93 +1,69 @@
 package backups
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// shrinkFactor is by how much a backup must be smaller than an earlier one to suggest that data was lost.
-const shrinkFactor = 10
+// This file decides which backups expire.
 
-// Larger returns an earlier backup that is so much larger than the newest that nothing may be deleted, or nil. The list
-// is oldest first. Dumps are compared only with dumps, and a backup whose size a user has accepted hides earlier ones.
-func Larger(list []*skepv1.VolumeBackup) *skepv1.VolumeBackup {
-	for _, b := range slices.Backward(list) {
-		newest := list[len(list)-1]
-		if IsDump(b) == IsDump(newest) && b.GetBytes()/shrinkFactor > newest.GetBytes() {
-			return b
-		}
-		if b.GetSizeAccepted() {
-			break
-		}
-	}
-	return nil
+// Recent is for how long before the newest backup all others stay.
+const Recent = 24 * time.Hour
+
+// Retention is which backups stay, besides the newest.
+type Retention struct {
+	// Keep is as in Config.
+	Keep map[string]int
+	// Within keeps the backups of so long before the newest.
+	Within time.Duration
+	// Pinned are the IDs of further backups that stay.
+	Pinned []string
 }
 
-// IsDump reports whether a backup holds the output of a command instead of volumes.
-func IsDump(b *skepv1.VolumeBackup) bool { return Mode(b.GetMode()) == Dump }
-
-// Annotate marks the backups that another swarm has made, and those that a status, which may be nil, records.
-func Annotate(list []*skepv1.VolumeBackup, swarmID string, status *skepv1.BackupStatus) {
-	for _, b := range list {
-		id, test := b.GetSnapshot(), status.GetLastTest()
-		b.Tested = id == status.GetGoodTest().GetSnapshot() && (test.GetError() == "" || id != test.GetSnapshot())
-		b.TestFailed = id == test.GetSnapshot() && test.GetError() != "" && !test.GetSkipped()
-		b.Recorded = id == status.GetGood().GetSnapshot()
-		b.Foreign = b.GetSwarm() != "" && b.GetSwarm() != swarmID
+// Expired returns the backups of one owner that may be deleted. The list is in the order in which they were made.
+func (r Retention) Expired(list []*skepv1.VolumeBackup) []*skepv1.VolumeBackup {
+	if len(list) == 0 {
+		return nil
 	}
-}
-
-// Select returns the backup that a user means. The list is annotated, and in the order in which the backups were made.
-// Unless the user has named a backup, it refuses to guess.
-func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector, clock time.Time) (*skepv1.VolumeBackup, error) {
-	name, id := selector.GetName(), strings.ToLower(selector.GetSnapshot())
-	matching := slices.DeleteFunc(slices.Clone(list), func(b *skepv1.VolumeBackup) bool {
-		return !strings.HasPrefix(b.GetSnapshot(), id) || selector.GetAt() != nil && b.GetTime().AsTime().After(selector.GetAt().AsTime())
-	})
-	switch {
-	case len(list) == 0:
-		return nil, model.Errorf(model.NotFound, "%s has no backups on the target. Those of a renamed service are under its former name", name)
-	case len(matching) == 0 && id != "":
-		return nil, model.Errorf(model.NotFound, "%s has no backup %.64q: `skep volume backups %[1]s` lists them", name, id)
-	case len(matching) == 0:
-		return nil, model.Errorf(model.NotFound, "%s has no backup that old: its oldest is from %s", name,
-			list[0].GetTime().AsTime().Format(time.RFC3339))
-	case len(matching) > 1 && id != "":
-		return nil, model.Errorf(model.Invalid, "%d backups of %s have IDs that begin with %s: give more of it", len(matching), name, id)
-	}
-	why := doubt(matching, clock)
-	if larger := Larger(list); larger != nil && selector.GetAt() == nil {
-		why = cmp.Or(why, fmt.Sprintf("is less than a tenth of backup %.8s, and may lack the data", larger.GetSnapshot()))
-	}
-	if why != "" && id == "" {
-		return nil, model.Errorf(model.Precondition, "the newest backup of %s %s: choose one with --backup; "+
-			"`skep volume backups %[1]s` lists them", name, why)
-	}
-	return matching[len(matching)-1], nil
-}
-
-// doubt returns why the last backup of a list may not be the one that a user wants, or "".
-func doubt(list []*skepv1.VolumeBackup, clock time.Time) string {
 	newest := list[len(list)-1]
-	if newest.GetTime().AsTime().Sub(clock) > maxAhead {
-		return "is dated in the future, " + newest.GetTime().AsTime().Format(time.RFC3339)
-	}
-	for _, b := range slices.Backward(list) {
-		own := b.GetRecorded() || b.GetSwarm() != "" && !b.GetForeign()
-		switch {
-		case newest.GetForeign() && own:
-			return fmt.Sprintf("was made by another swarm, and the last one of this swarm is %.8s", b.GetSnapshot())
-		case newest.GetForeign() && b.GetForeign() && b.GetSwarm() != newest.GetSwarm():
-			return fmt.Sprintf("and backup %.8s were made by two different swarms", b.GetSnapshot())
-		case b.GetRecorded() && b != newest && newest.GetSwarm() == "":
-			return fmt.Sprintf("does not say which swarm has made it, and the last one that this swarm has recorded is %.8s", b.GetSnapshot())
+	kept := slices.Concat(r.Pinned, r.lastOfPeriods(list), guarded(list), []string{newest.GetSnapshot()})
+	return slices.DeleteFunc(slices.Clone(list), func(b *skepv1.VolumeBackup) bool {
+		isRecent := newest.GetTime().AsTime().Sub(b.GetTime().AsTime()) < r.Within
+		return isRecent || slices.Contains(kept, b.GetSnapshot())
+	})
+}
+
+// lastOfPeriods returns the ID of the last backup in each kept period. Only the periods that have a backup count.
+func (r Retention) lastOfPeriods(list []*skepv1.VolumeBackup) (ids []string) {
+	newestFirst := slices.SortedStableFunc(slices.Values(list), func(a, b *skepv1.VolumeBackup) int {
+		return b.GetTime().AsTime().Compare(a.GetTime().AsTime())
+	})
+	for unit, count := range r.Keep {
+		last := slices.CompactFunc(slices.Clone(newestFirst), func(a, b *skepv1.VolumeBackup) bool {
+			return period(unit, a.GetTime().AsTime()) == period(unit, b.GetTime().AsTime())
+		})
+		for _, b := range last[:min(count, len(last))] {
+			ids = append(ids, b.GetSnapshot())
 		}
 	}
-	return ""
+	return ids
+}
+
+// period names the hour, day, week, month or year of a time. unit is a key of Keep.
+func period(unit string, at time.Time) string {
+	switch unit {
+	case "hourly":
+		return at.Format("2006-01-02 15")
+	case "daily":
+		return at.Format(time.DateOnly)
+	case "weekly":
+		return fmt.Sprint(at.ISOWeek())
+	case "monthly":
+		return at.Format("2006-01")
+	default:
+		return at.Format("2006")
+	}
 }

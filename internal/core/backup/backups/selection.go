@@ -206,6 +206,14 @@ func Describe(p *skepv1.Place) string {
 	return fmt.Sprintf("%s of service %s is not backed up, because %s: %s", Title(p), p.GetService(), p.GetReason(), p.GetRemedy())
 }
 
+// DescribeProblem is Describe with the way to accept that, if there is one.
+func DescribeProblem(p *skepv1.Place) string {
+	if p.GetReason() == tooLarge {
+		return Describe(p)
+	}
+	return Describe(p) + ". If this is intended, an admin runs `skep backup dismiss`"
+}
+
 // Warnings returns what is known at deployment about the data that the backups of a spec leave out.
 func Warnings(s *store.Snapshot, spec *api.ServiceSpec) (list []string) {
 	if len(Labels(spec.GetAnnotations().GetLabels())) == 0 {

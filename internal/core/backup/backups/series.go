@@ -11,16 +11,17 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Series identifies the backups in one repository of a target, and their status.
+// Series identifies the backups in one repository of a target, and their status. It is named after one of the slots whose
+// data it has.
 type Series struct {
 	Service string
 	Slot    uint64
-	// All is set for the backups that a target with --all makes of what the labels of services leave out. They are named after
-	// one of the slots whose data they have.
+	// All is set if the repository is below all/, where a series begins that no label has asked for. It stays there when
+	// labels are added, and one below volumes/ stays when they are removed.
 	All bool
 }
 
-// OwnSeries returns the series that the labels of a slot's service configure.
+// OwnSeries returns the series below volumes/ that is named after a slot.
 func OwnSeries(slot volumes.Slot) Series {
 	return Series{Service: slot.GetService(), Slot: slot.GetSlot()}
 }
@@ -72,11 +73,13 @@ func EntryOf(place string) string {
 	return place
 }
 
-// Contains reports whether a backup, which may be nil, has the files of a volume or a directory.
-func Contains(b interface {
+// Stored is a backup, or the result of one.
+type Stored interface {
 	GetVolumes() []string
 	GetDirectories() []string
-}, place string,
-) bool {
+}
+
+// Contains reports whether a backup, which may be nil, has the files of a volume or a directory.
+func Contains(b Stored, place string) bool {
 	return slices.Contains(b.GetVolumes(), place) || slices.Contains(b.GetDirectories(), place)
 }

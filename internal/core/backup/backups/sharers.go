@@ -26,11 +26,11 @@ func statusesOf(s *store.Snapshot, slot volumes.Slot) []*skepv1.BackupStatus {
 	return slices.DeleteFunc(list, func(status *skepv1.BackupStatus) bool { return status.GetGood() == nil })
 }
 
-// LastKnown returns the status with the last good backup of a slot's data: that of its labels, or else the newest that has
-// one of its volumes, such as one of --all, or of its service under a former name. It is nil if the state knows no backup.
+// LastKnown returns the status with the last good backup of a slot's data: the dump of its labels, or else the newest that
+// has one of its volumes, also under another or a former name. It is nil if the state knows no backup.
 func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.BackupStatus) {
 	own := Status(s, record)
-	if own.GetGood() != nil && (AllTarget(s) == nil || HasOwn(s, volumes.Service(s, record))) {
+	if own.GetGood().GetDump() && (AllTarget(s) == nil || HasOwn(s, volumes.Service(s, record))) {
 		return own
 	}
 	var candidates []*skepv1.BackupStatus
@@ -41,11 +41,11 @@ func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.Back
 		has := func(v *skepv1.LocalVolume) bool { return Contains(status.GetGood(), v.GetName()) }
 		other := volumes.Find(s, status.GetSlot().GetService(), status.GetSlot().GetSlot()).GetCurrent()
 		isElsewhere := other != nil && other.GetNodeId() != record.GetCurrent().GetNodeId() // replicas have volumes of the same name
-		if status.GetAll() && !isElsewhere && slices.ContainsFunc(record.GetCurrent().GetVolumes(), has) {
+		if !isElsewhere && slices.ContainsFunc(record.GetCurrent().GetVolumes(), has) {
 			candidates = append(candidates, status)
 		}
 	}
-	for _, status := range candidates {
+	for _, status := range append(candidates, statusesOf(s, record)...) { // its own win a tie
 		if good := status.GetGood(); good != nil && !good.GetStartedAt().AsTime().Before(last.GetGood().GetStartedAt().AsTime()) {
 			last = status
 		}

@@ -15,15 +15,18 @@ import (
 // Slot is what the backups of one series store, and how.
 type Slot struct {
 	Service *api.Service
-	// Record is that of the slot after which the series is named. If the slot has no volumes, it only names the node.
+	// Record is that of the slot in which its commands run. If the slot has no volumes, it only names the node.
 	Record *skepv1.SlotVolumes
-	// All is as in Series.
-	All bool
+	// HasLabels is set if the labels of Service configure the backups, and not only the defaults of --all.
+	HasLabels bool
 	// Members are the slots whose data it has.
 	Members []*skepv1.Slot
 	Volumes []*skepv1.LocalVolume
 	// Places are the directories, and the volumes that no label has asked for. Only an Inventory knows them.
 	Places []*skepv1.PlaceOrder
+
+	// Unguarded are the volumes that may shrink, because they are those of an image's VOLUME.
+	Unguarded []string
 
 	// Status is nil until the leader has stored one.
 	Status *skepv1.BackupStatus
@@ -42,12 +45,13 @@ type Slot struct {
 	// Doubt says why its data may be outdated or partly restored. A backup of it would pass for the newest data.
 	Doubt string
 
-	// isShadowed is set for the backups of --all if the slot's name selects those of its service's labels.
+	series Series
+	// isShadowed is set for the files beside a dump, because the slot's name selects the dump.
 	isShadowed bool
 }
 
 // Series returns the series of its backups.
-func (s Slot) Series() Series { return Series{s.Record.GetService(), s.Record.GetSlot(), s.All} }
+func (s Slot) Series() Series { return s.series }
 
 // NodeID returns the ID of the node with its data.
 func (s Slot) NodeID() string { return s.Record.GetCurrent().GetNodeId() }
@@ -113,6 +117,7 @@ func newSlot(s *store.Snapshot, service *api.Service, record *skepv1.SlotVolumes
 	slot := Slot{
 		Service: service, Record: record, Members: []*skepv1.Slot{volumes.SlotOf(record)}, Status: Status(s, record),
 		Labels: EffectiveLabels(c.labels), Surplus: volumes.Surplus(s, record), Doubt: volumes.Doubt(s, record),
+		HasLabels: true, series: OwnSeries(record),
 	}
 	slot.Volumes = slices.DeleteFunc(Volumes(slot), func(v *skepv1.LocalVolume) bool { return c.excludes(v.GetSource()) })
 	if !Labeled(service) && c.labels[ModeLabel] == "" {

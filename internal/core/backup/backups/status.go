@@ -16,7 +16,7 @@ func statuses() store.Collection[*skepv1.BackupStatus] {
 	return store.Collection[*skepv1.BackupStatus]{Kind: model.BackupKind, Description: "the last backups and restore tests of a slot"}
 }
 
-// Status returns the status of a slot's own backups, nil if it has none. The caller owns it.
+// Status returns the status of a slot's OwnSeries, nil if it has none. The caller owns it.
 func Status(s *store.Snapshot, slot volumes.Slot) *skepv1.BackupStatus {
 	return OwnSeries(slot).Status(s)
 }

@@ -8,9 +8,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// SwarmTag is the tag of a snapshot that has the ID of the swarm that made it.
-const SwarmTag = "swarm"
-
 // The tags of the snapshot that points from a slot's repository to that of its successor. A new swarm knows nothing of a
 // rename, and cannot list the repositories of a target.
 const (

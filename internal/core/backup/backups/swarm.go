@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -96,6 +97,37 @@ const (
 	// Extra follows a change of the Inputs, or a user's request.
 	Extra StateBackup = "extra"
 )
+
+// extraCopies is how many Extra backups a target keeps.
+const extraCopies = 7
+
+// Tag returns the tag that has the name of the Owner in a snapshot of this kind.
+func (kind StateBackup) Tag() string {
+	if kind == Extra {
+		return ExtraSwarmTag
+	}
+	return SwarmTag
+}
+
+// Expired returns the IDs of the snapshots of this kind that expire with a new one. The list is oldest first. Those of
+// other owners stay: a new swarm on the same target must not age out the backups of the one that it replaces.
+func (kind StateBackup) Expired(earlier []Snapshot, owner Owner, clock time.Time) (ids []string) {
+	var own []*skepv1.VolumeBackup
+	for _, s := range earlier {
+		if owner.Owns(s.Value(kind.Tag()), s.Time) {
+			own = append(own, &skepv1.VolumeBackup{Snapshot: s.ID, Time: timestamppb.New(s.Time)})
+		}
+	}
+	own = append(own, &skepv1.VolumeBackup{Time: timestamppb.New(clock)})
+	expired := own[:max(0, len(own)-extraCopies)]
+	if kind == Daily {
+		expired = Retention{Keep: map[string]int{"daily": 7, "weekly": 4}, Within: Recent}.Expired(own)
+	}
+	for _, b := range expired {
+		ids = append(ids, b.GetSnapshot())
+	}
+	return ids
+}
 
 // SwarmCopyDue returns the backup of the swarm's state that is due on a target. changed is the result of Lag.Observe. A
 // daily one is also due when the last lacks the schedule of one of the slots, which a swarm restored from it would not

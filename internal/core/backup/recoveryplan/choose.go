@@ -82,19 +82,15 @@ func stackOf(s *store.Snapshot, slot volumes.Slot) string {
 	return stackname.FromLabel(volumes.Service(s, slot).GetSpec().GetAnnotations())
 }
 
-// Choose gives some places of a record the newest backup that has them, or else a dump of their service. It returns
-// when the swarm last stored a backup in one of the repositories.
-func Choose(s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace, found []Repository, clock time.Time) (last time.Time) {
+// Choose gives some places of a record the newest backup that has them, or else a dump of their service. It
+// passes over the backups of other swarms and generations.
+func Choose(s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace, found []Repository, clock time.Time) {
+	owner := backups.OwnerOf(s)
 	found = slices.Clone(found)
 	for i := range found {
 		found[i].Backups = slices.DeleteFunc(slices.Clone(found[i].Backups), func(b *skepv1.VolumeBackup) bool {
-			return b.GetSwarm() != "" && b.GetSwarm() != s.Cluster().GetId()
+			return b.GetSwarm() != "" && !owner.Owns(b.GetSwarm(), b.GetTime().AsTime())
 		})
-		for _, b := range found[i].Backups {
-			if at := b.GetTime().AsTime(); at.After(last) {
-				last = at
-			}
-		}
 	}
 	for _, p := range places {
 		choose(s, p, slices.DeleteFunc(slices.Clone(found), func(repo Repository) bool { return !isCandidate(s, r, p, repo.Series) }), clock)
@@ -102,7 +98,6 @@ func Choose(s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlac
 			p.Outcome = skepv1.RecoveryPlace_SKIPPED
 		}
 	}
-	return last
 }
 
 // choice is the newest backup of a place in one repository.

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/problemcode"
-	"github.com/skep-dev/skep/internal/core/storage/volumes"
 )
 
 // This file notes the data that backups leave out, for reasons that may be intended.
@@ -34,18 +33,9 @@ func (e *evaluation) backupWait(slot backups.Slot) (text string, since time.Time
 	return slot.Waiting(e.State, e.runningBackups, e.now)
 }
 
-// withOwnBackups returns the services whose labels configure backups.
-func (e *evaluation) withOwnBackups() []*service {
-	candidates := e.withLabel(volumespec.BackupLabel)
-	if backups.AllTarget(e.State) != nil {
-		candidates = e.services
-	}
-	return slices.DeleteFunc(slices.Clone(candidates), func(v *service) bool { return !backups.HasOwn(e.State, v.record) })
-}
-
-// uncoveredNotes is one note about all data that has no backup.
+// uncoveredNotes is one note about all data that has no backup, and for which nothing asks for one.
 func uncoveredNotes(e *evaluation) []*skepv1.Problem {
-	places := e.inventory().Unaccepted()
+	places := slices.DeleteFunc(e.inventory().Unaccepted(), (*skepv1.Place).GetProblem)
 	if len(places) == 0 {
 		return nil
 	}
@@ -93,35 +83,27 @@ func leftoverNotes(e *evaluation) []*skepv1.Problem {
 
 // backupRemarks notes long pauses, and data that is in no backup yet.
 func backupRemarks(e *evaluation) (list []*skepv1.Problem) {
-	for _, v := range e.withOwnBackups() {
-		list = append(list, e.serviceBackupRemarks(v.record)...)
-	}
+	list = e.unstartedRemarks()
 	for _, slot := range e.backupSlots() {
 		list = append(list, e.slotRemarks(slot)...)
 	}
 	return list
 }
 
-func remark(service *api.Service, code, format string, args ...any) *skepv1.Problem {
+func remark(service, code, format string, args ...any) *skepv1.Problem {
 	return &skepv1.Problem{
-		Code: code, Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: fmt.Sprintf(format, args...),
+		Code: code, Severity: Soon, Kind: OfServices, Names: []string{service}, Text: fmt.Sprintf(format, args...),
 	}
 }
 
-func (e *evaluation) serviceBackupRemarks(service *api.Service) (list []*skepv1.Problem) {
-	s, name := e.State, model.NameOf(service)
-	if !backups.HasOwn(s, service) || len(backups.Gaps(s, service.GetSpec())) > 0 { // which is a problem of its own
-		return nil
-	}
-	if len(e.inventory().SlotsOf(name)) == 0 && e.inventory().AwaitsTask(name) {
-		return append(list, remark(service, problemcode.BackupOmitsVolume,
-			"service %s is not backed up: the swarm knows no data of it until a task has started", name))
-	}
-	if len(backups.Slots(s, service)) > 0 {
-		for _, record := range backups.Omitted(s, service) {
-			list = append(list, remark(service, problemcode.BackupOmitsVolume,
-				"%s is not backed up until a task has started with the current mounts", volumes.SlotName(record)))
+func (e *evaluation) unstartedRemarks() (list []*skepv1.Problem) {
+	for _, p := range e.inventory().Unstarted() {
+		where := ""
+		if p.GetHostname() != "" {
+			where = " on node " + p.GetHostname()
 		}
+		list = append(list, remark(p.GetService(), problemcode.BackupOmitsVolume, "%s of service %s is not backed up until a task has started on it%s",
+			backups.Title(p), p.GetService(), where))
 	}
 	return list
 }
@@ -131,7 +113,7 @@ func (e *evaluation) slotRemarks(slot backups.Slot) (list []*skepv1.Problem) {
 		return nil
 	}
 	add := func(code, format string, args ...any) {
-		list = append(list, remark(slot.Service, code, format, args...))
+		list = append(list, remark(slot.Record.GetService(), code, format, args...))
 	}
 	name, paused := slot.Name(), time.Duration(slot.Status.GetGood().GetPausedMillis())*time.Millisecond
 	if names := slot.Awaiting(); len(names) > 0 {
@@ -141,12 +123,8 @@ func (e *evaluation) slotRemarks(slot backups.Slot) (list []*skepv1.Problem) {
 		}
 		add(problemcode.BackupOmitsVolume, "%s of %s is in no backup yet: `skep volume backup %[2]s` makes one now", what, name)
 	}
-	if sources := slot.Unrecorded(); len(sources) > 0 && len(backups.Gaps(e.State, slot.Service.GetSpec())) == 0 {
-		add(problemcode.BackupOmitsVolume, "volume %s of %s is not backed up until a task has started on it on node %s",
-			strings.Join(sources, ", "), name, slot.Record.GetCurrent().GetHostname())
-	}
 	switch isLong := paused > longPause && slot.Config.Mode == backups.Pause; {
-	case isLong && slot.All:
+	case isLong && !slot.HasLabels:
 		add(problemcode.BackupLongPause, "the last backup paused %s for %s: for a database, set the label %s, and list its files in %s",
 			name, paused.Round(time.Second), volumespec.BackupDumpLabel, backups.ExcludeLabel)
 	case isLong:
@@ -159,7 +137,10 @@ func (e *evaluation) slotRemarks(slot backups.Slot) (list []*skepv1.Problem) {
 // backupNotes describes the backups of a service.
 func (e *evaluation) backupNotes(service *api.Service) (notes []string) {
 	name := model.NameOf(service)
-	problems, slots := slices.Concat(gapProblems(e.State, service), e.serviceBackupRemarks(service)), e.inventory().SlotsOf(name)
+	slots := e.inventory().SlotsOf(name)
+	problems := slices.DeleteFunc(slices.Concat(e.uncoveredProblems(), e.unstartedRemarks()), func(p *skepv1.Problem) bool {
+		return p.GetNames()[0] != name
+	})
 	for _, slot := range slots {
 		problems = slices.Concat(problems, e.slotProblems(slot), e.slotRemarks(slot))
 	}
@@ -173,7 +154,9 @@ func (e *evaluation) backupNotes(service *api.Service) (notes []string) {
 	}
 	if len(slots) > 0 {
 		for _, p := range e.inventory().Uncovered(name) {
-			notes = append(notes, backups.Describe(p))
+			if !p.GetProblem() {
+				notes = append(notes, backups.Describe(p))
+			}
 		}
 	}
 	return notes[:min(len(notes), MaxNamed)]

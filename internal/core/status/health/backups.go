@@ -3,15 +3,13 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
-	"github.com/skep-dev/skep/internal/core/store"
 )
 
 const (
@@ -26,20 +24,18 @@ const (
 // backupProblems reports the backups of volumes that have failed, are late, incomplete, missing or untested, or have
 // shrunk.
 func backupProblems(e *evaluation) []*skepv1.Problem {
-	var list []*skepv1.Problem
-	for _, v := range e.withOwnBackups() {
-		list = append(list, gapProblems(e.State, v.record)...)
-	}
+	list := e.uncoveredProblems()
 	for _, slot := range e.backupSlots() {
 		list = append(list, e.slotProblems(slot)...)
 		e.lasted(e.now, time.Minute) // time alone makes backups late
 	}
 	for _, target := range backups.Targets(e.State) {
+		list = append(list, e.secondWriterProblem(target)...)
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
 			list = append(list, withCommand("skep volume target ls", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
 				"the leader could not store the swarm's own backup on target "+target.GetName(), last.GetError()))...)
 		} else if target.GetAll() && last.GetWarning() != "" && e.State.Whole() == e.State {
-			list = append(list, withCommand("skep backup now", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
+			list = append(list, withCommand("skep backup now --state-only", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
 				"the swarm's own backup on target "+target.GetName()+" is incomplete", last.GetWarning()))...)
 		}
 	}
@@ -56,24 +52,50 @@ func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	return notes
 }
 
-func gapProblems(s *store.Snapshot, service *api.Service) (list []*skepv1.Problem) {
-	for _, gap := range backups.Gaps(s, service.GetSpec()) {
+// uncoveredProblems is one problem for each service with data that backups are meant to have, and cannot.
+func (e *evaluation) uncoveredProblems() (list []*skepv1.Problem) {
+	for _, p := range e.inventory().Unaccepted() {
+		if !p.GetProblem() {
+			continue
+		}
+		if last := len(list) - 1; last >= 0 && list[last].GetNames()[0] == p.GetService() {
+			list[last].Text = strings.TrimSuffix(list[last].GetText(), moreUncovered) + moreUncovered
+			continue
+		}
 		list = append(list, &skepv1.Problem{
-			Code: problemcode.BackupIncomplete, Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: gap.String(),
-			Command: "skep volume ls",
+			Code: problemcode.BackupIncomplete, Severity: Soon, Kind: OfServices, Names: []string{p.GetService()},
+			Text: backups.DescribeProblem(p), Command: "skep volume ls",
 		})
 	}
 	return list
+}
+
+const moreUncovered = ". More of its data has no backup"
+
+// secondWriterProblem reports another generation of the swarm that uses a target.
+func (e *evaluation) secondWriterProblem(target *skepv1.BackupTarget) []*skepv1.Problem {
+	other := backups.ActiveSecondWriter(e.State, target, e.now)
+	if other == nil || e.State.Whole() != e.State {
+		return nil
+	}
+	e.lasted(e.now, time.Hour) // an earlier generation falls silent
+	who, step := "the swarm that this one has replaced", "turn its servers off, and end this report with"
+	if backups.Follows(other.GetSwarm(), backups.OwnerOf(e.State).Name) {
+		who, step = "a swarm that was recovered from this one", "turn one of them off. If this one stays, make it the newest with"
+	}
+	const command = "skep backup claim"
+	return []*skepv1.Problem{{
+		Code: problemcode.BackupTwoWriters, Severity: Soon, Kind: OfSwarm, Command: command,
+		Text: fmt.Sprintf("%s (generation %s) has stored a backup on target %s at %s, so both may run the same services and jobs: %s `%s`",
+			who, backups.GenerationOf(other.GetSwarm()), target.GetName(), other.GetTime().AsTime().Format(time.RFC3339), step, command),
+	}}
 }
 
 func (e *evaluation) slotProblems(slot backups.Slot) []*skepv1.Problem {
 	if slot.Surplus {
 		return nil
 	}
-	hasGap := !slot.All && slices.ContainsFunc(backups.Gaps(e.State, slot.Service.GetSpec()), func(g backups.Gap) bool {
-		return g.Slot.GetSlot() == slot.Record.GetSlot()
-	})
-	return slices.Concat(e.attemptProblem(slot, hasGap), repositoryProblem(slot), testProblem(slot, e.now))
+	return slices.Concat(e.attemptProblem(slot), repositoryProblem(slot), testProblem(slot, e.now))
 }
 
 // slotProblem returns one problem of a slot. command is the subcommand of `skep volume` that helps.
@@ -94,13 +116,13 @@ func failure(slot backups.Slot, r *skepv1.BackupResult) string {
 	return text
 }
 
-// attemptProblem reports a last backup that has failed or is late. A gap is reported by itself.
-func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Problem {
+// attemptProblem reports a last backup that has failed or is late. Data that is not covered is reported by itself.
+func (e *evaluation) attemptProblem(slot backups.Slot) []*skepv1.Problem {
 	name := slot.Name()
 	switch last, late := slot.Status.GetLast(), slot.LateSince(e.now); {
 	case slot.Err != nil:
 		return slotProblem(slot, problemcode.BackupFailed, time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
-	case hasGap && last.GetSnapshot() != "":
+	case last.GetError() != "" && last.GetSnapshot() != "" && e.lacksVolume(slot):
 		return nil
 	case last.GetError() != "":
 		return slotProblem(slot, problemcode.BackupFailed, slot.FailingSince(e.now), "backup",
@@ -108,7 +130,7 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	case !late.IsZero() && slot.Doubt != "":
 		return slotProblem(slot, problemcode.BackupLate, late, "ls",
 			fmt.Sprintf("%s has had no backup since it was due at %s, because %s", name, late.UTC().Format(time.RFC3339), slot.Doubt))
-	case !late.IsZero() && slot.All && e.now.Sub(late) < queuedFor && e.isQueued(slot):
+	case !late.IsZero() && !slot.HasLabels && e.now.Sub(late) < queuedFor && e.isQueued(slot):
 		return nil
 	case !late.IsZero():
 		list := slotProblem(slot, problemcode.BackupLate, late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
@@ -124,6 +146,13 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	default:
 		return nil
 	}
+}
+
+// lacksVolume reports whether it is a problem that a volume of a slot's service is not covered.
+func (e *evaluation) lacksVolume(slot backups.Slot) bool {
+	return slices.ContainsFunc(e.inventory().Uncovered(slot.Record.GetService()), func(p *skepv1.Place) bool {
+		return p.GetProblem() && p.GetKind() == skepv1.Place_VOLUME
+	})
 }
 
 func (e *evaluation) isQueued(slot backups.Slot) bool {

@@ -30,7 +30,7 @@ service or the path of a directory. The swarm needs a target with --all, or the 
 skep.backup, whose settings apply.`,
 		Example: `  skep volume backup shop_data`,
 	})
-	c.Flags().BoolVar(&req.AcceptSize, "accept-size", false, "let expired backups be deleted although this one is much smaller")
+	c.Flags().BoolVar(&req.AcceptSize, "accept-size", false, "let the earlier backups expire although the data has shrunk")
 	return c
 }
 
@@ -39,7 +39,8 @@ func volumeTestCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "test VOLUME",
 		Short: "Test the last backup of a volume now",
 		Long: `Restore the last backup of a volume to scratch space on its node, verify it, and run the command in the
-label skep.backup.test on it. The volume is not changed. The swarm does this by itself once a week.`,
+label skep.backup.test on it. The volume is not changed. The swarm does this by itself once a week,
+or once a month from 1 GB on; the label skep.backup.test-interval changes that.`,
 		Example: `  skep volume test shop_data`,
 	})
 }
@@ -152,6 +153,9 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 		swarm := "this"
 		if b.GetForeign() || b.GetSwarm() == "" {
 			swarm = cmdutil.OrDash(fmt.Sprintf("%.12s", b.GetSwarm()))
+		}
+		if b.GetEarlierGeneration() || b.GetForeign() && !backups.Began(b.GetSwarm()).IsZero() {
+			swarm += ", generation " + backups.GenerationOf(b.GetSwarm())
 		}
 		tested := "-"
 		if b.GetTested() {

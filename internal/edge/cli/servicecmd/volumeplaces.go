@@ -23,7 +23,11 @@ func printCoverage(ctx context.Context, a *cmdutil.App) {
 		return
 	}
 	var rows [][]string
+	sizes := map[[2]string]uint64{} // by node and name, because services share places
 	for _, p := range list.GetPlaces() {
+		if p.GetCoverage() == skepv1.Place_COVERED {
+			sizes[[2]string{p.GetNodeId(), p.GetName()}] = p.GetBytes()
+		}
 		size := "-"
 		if p.Bytes != nil {
 			size = cmdutil.ByteSize(int64(p.GetBytes()))
@@ -37,7 +41,12 @@ func printCoverage(ctx context.Context, a *cmdutil.App) {
 	for _, warning := range list.GetWarnings() {
 		a.Infof("warning: some sizes are missing: %s", warning)
 	}
-	a.Infof("Backups are made each night. `skep backup now --all` makes the first ones now.")
+	var total uint64
+	for _, size := range sizes {
+		total += size
+	}
+	a.Infof("That covers %s. The next backups begin at 03:00 UTC, or with `skep backup now`.", cmdutil.ByteSize(int64(total)))
+	a.Infof("To leave something out, list its path in the label %s before then.", backups.ExcludeLabel)
 }
 
 func coverage(p *skepv1.Place) string {

@@ -21,7 +21,7 @@ func targetMoveCommand(a *cmdutil.App) *cobra.Command {
 recovery key. The target keeps its name and its other settings, so no service changes.
 
 The earlier backups are neither copied nor deleted, and only the old key opens them. Until the next backup,
-the target has none: run skep backup now --all. To restore an earlier one, add the old location as another
+the target has none: run skep backup now. To restore an earlier one, add the old location as another
 target, with --key.`,
 		Example: `  skep volume target move offsite s3:https://s3.example/bucket-2 -o recovery-2.key`,
 		Args:    cmdutil.Args(2, 2),
@@ -42,7 +42,7 @@ target, with --key.`,
 				if out != "" {
 					a.Infof("wrote its new recovery key to %s: keep that outside the swarm", out)
 				}
-				a.Infof("It has no backup yet: run `skep backup now --all`.")
+				a.Infof("It has no backup yet: run `skep backup now`.")
 				return nil
 			})
 			if err != nil && out != "" {

@@ -25,13 +25,13 @@ import (
 func backupCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up the state of the swarm, and restore it",
-		Long: `Back up the state of the swarm, and restore it.
+		Short: "Back up the swarm and its data, and recover them",
+		Long: `Back up the swarm and its data, and recover them. skep volume target add sets up nightly backups of
+everything, and skep volume restore restores one volume.
 
-A backup holds the whole state of the swarm: services, networks, secrets, configs, the key of its CA,
-the join tokens and the unlock key. It does not hold volumes and images. It is encrypted to one or
-more public keys. Anyone with one of the private keys can read all of it, so keep these outside of
-the swarm.`,
+A backup of the state holds services, networks, secrets, configs, the key of the swarm's CA, the join tokens
+and the unlock key. The file that skep backup create writes has no volumes and images. It is encrypted to one
+or more public keys. Anyone with one of the private keys can read all of it, so keep these outside of the swarm.`,
 		Example: `  # On a machine outside of the swarm: make a key pair and print the public key
   skep backup keygen -o backup.key
 
@@ -42,6 +42,7 @@ the swarm.`,
   skep backup restore -i backup.key swarm.backup`,
 	}
 	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a), backupDismiss(a), backupRm(a), backupSkip(a))
+	c.AddCommand(backupPrune(a), backupClaim(a))
 	return c
 }
 
@@ -152,8 +153,8 @@ replace the CA of one with skep ca --rotate.`,
 					return err
 				}
 				return recoverSwarm(c.Context(), a, req, target)
-			} else if target.plan || target.swarm != "" || target.credentials != "" {
-				return errors.New("--plan, --swarm and --credentials need --from")
+			} else if target.plan || target.swarm != "" || target.generation != "" || target.credentials != "" {
+				return errors.New("--plan, --swarm, --generation and --credentials need --from")
 			}
 			data, closeFile, err := openBackup(a, given[0], identity, unlockKey)
 			if err != nil {
@@ -190,6 +191,7 @@ replace the CA of one with skep ca --rotate.`,
 	c.Flags().StringVar(&target.from, "from", "", "location of a backup target, as for skep volume target add")
 	c.Flags().StringVar(&target.credentials, "credentials", "", "file with the target's credentials, like its secret; - is standard input")
 	c.Flags().StringVar(&target.swarm, "swarm", "", "ID of the swarm, if the target has the states of several")
+	c.Flags().StringVar(&target.generation, "generation", "", "generation of the swarm, if two have made backups side by side")
 	c.Flags().BoolVar(&target.plan, "plan", false, "only read the target, and show what would return")
 	c.Flags().BoolVarP(&target.yes, "yes", "y", false, "do not ask for confirmation")
 	_ = c.MarkFlagRequired("identity") // it exists

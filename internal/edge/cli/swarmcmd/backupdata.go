@@ -19,7 +19,7 @@ import (
 
 // This file has the parts of `skep backup` that concern the data of all services.
 
-// dataBackup is one backup that `skep backup now --all` has made.
+// dataBackup is one backup that `skep backup now` has made.
 type dataBackup struct {
 	// Repository is its path below the target.
 	Repository string `json:"repository"`
@@ -30,8 +30,8 @@ type dataBackup struct {
 	Bytes  uint64   `json:"bytes"`
 }
 
-// storeData backs up all data that is covered, and names the rest.
-func (b *extraBackups) storeData(ctx context.Context, a *cmdutil.App) error {
+// storeData backs up all data that is covered, and names the rest. With all, no data may lack a target.
+func (b *extraBackups) storeData(ctx context.Context, a *cmdutil.App, all bool) error {
 	asked, err := cmdutil.Call(ctx, a, (*skepclient.Client).RequestAllBackups)
 	if err != nil {
 		return fmt.Errorf("request the backups of the data: %w", err)
@@ -57,7 +57,16 @@ func (b *extraBackups) storeData(ctx context.Context, a *cmdutil.App) error {
 		return cmdutil.Unfinished(err, "the backups continue: `skep volume ls` shows their results")
 	}
 	list, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false))
-	if a.NoteUncovered(list.GetPlaces()); slices.ContainsFunc(list.GetPlaces(), backups.LacksTarget) {
+	var others []*skepv1.Place
+	for _, p := range list.GetPlaces() {
+		if p.GetProblem() {
+			errs = append(errs, errors.New(backups.DescribeProblem(p)))
+		} else {
+			others = append(others, p)
+		}
+	}
+	a.NoteUncovered(others)
+	if all && slices.ContainsFunc(others, backups.LacksTarget) {
 		errs = append(errs, errors.New("some data has no backup, because no target has --all: add one with `skep volume target add --all`"))
 	}
 	return errors.Join(append(errs, err)...)
@@ -83,14 +92,18 @@ func backupDismiss(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "dismiss",
 		Short: "Accept that some data has no backup",
-		Long: `End the note of skep status about the volumes and directories that have no backup now. It returns for data
-that is added later. skep volume ls still lists all of it.`,
+		Long: `Accept that the volumes and directories which are not covered now have no backup. skep status no longer reports
+them, and skep backup now does not fail for them. Data that is added later is reported again.`,
 		Example: `  skep backup dismiss`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return cmdutil.Show(c.Context(), a, (*skepclient.Client).DismissPlaces, func(list *skepv1.PlaceList) error {
 				for _, p := range list.GetPlaces() {
-					a.Infof("%s of service %s stays without a backup", backups.Title(p), p.GetService())
+					if p.GetProblem() {
+						a.Infof("warning: this needs a label: %s", backups.Describe(p))
+					} else {
+						a.Infof("%s of service %s stays without a backup", backups.Title(p), p.GetService())
+					}
 				}
 				if len(list.GetPlaces()) == 0 {
 					a.Infof("All data is covered or excluded.")

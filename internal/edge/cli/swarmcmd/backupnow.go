@@ -34,43 +34,47 @@ type extraBackups struct {
 }
 
 func backupNow(a *cmdutil.App) *cobra.Command {
-	var all bool
+	var all, stateOnly bool
 	c := &cobra.Command{
 		Use:   "now",
-		Short: "Store an extra backup where the daily ones go",
-		Long: `Store an extra backup of the swarm where the daily ones go, and wait for it: on each backup target that was
-added with --swarm, and in the backup directory of this manager, if it has a backup key.
+		Short: "Back up the data and the state now",
+		Long: `Back up every volume and directory that a target or a label covers, and then the swarm's state, and wait for
+that. The command fails if a backup does, or if a target with --all cannot cover some data that you have neither
+excluded nor dismissed. With --all, it also fails for the data that no target and no label asks for.
 
-With --all, first back up every volume and directory that a target or a label covers, and list them. The
-command fails if one of these backups does.
+The state goes to each target that was added with --all or --swarm, and to the backup directory of this manager,
+if it has a backup key. A target with --all also gets the images that no registry has.
 
-The swarm also backs up its state by itself, about five minutes after a secret or a stored variable has
-changed, and with --all after a deployment. Such a target also gets the images that no registry has.
-Extra backups are kept apart from the daily ones, and never displace those.`,
-		Example: `  skep backup now --all`,
-		Args:    cmdutil.Args(0, 0),
+The swarm backs up its state by itself every day, and about five minutes after a secret or a stored variable has
+changed, or with --all a deployment. These extra backups never displace the daily ones.`,
+		Example: `  skep backup now
+  skep backup now --state-only`,
+		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if _, err := a.Manager(c.Context()); err != nil {
 				return err
 			}
 			made := &extraBackups{Snapshots: map[string]string{}}
 			var dataErr error
-			if all { // first, so that the state knows these backups
-				if dataErr = made.storeData(c.Context(), a); c.Context().Err() != nil {
-					return dataErr
-				}
+			if !stateOnly { // first, so that the state knows these backups
+				dataErr = made.storeData(c.Context(), a, all)
+			}
+			if dataErr != nil && c.Context().Err() != nil {
+				return dataErr
 			}
 			if err := errors.Join(dataErr, made.storeOnManager(c.Context(), a), made.storeOnTargets(c.Context(), a)); err != nil {
 				return err
 			}
 			if made.File == "" && len(made.Snapshots) == 0 {
-				return errors.New("no backup was made, because this manager has no backup-key and no target stores the swarm's backups: " +
+				return errors.New("no backup of the state was made, because this manager has no backup-key and no target stores the swarm's backups: " +
 					"add one with `skep volume target add --all` or --swarm, or write a file with `skep backup create`")
 			}
 			return a.PrintResponse(made, nil)
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "also back up the volumes and directories of all services")
+	c.Flags().BoolVar(&all, "all", false, "also fail for data that no target and no label asks to back up")
+	c.Flags().BoolVar(&stateOnly, "state-only", false, "back up no volumes and directories")
+	c.MarkFlagsMutuallyExclusive("all", "state-only")
 	return c
 }
 

@@ -37,8 +37,8 @@ const maxCredentials = 32 << 10
 
 // recoverOptions are the flags of a recovery from a target.
 type recoverOptions struct {
-	from, swarm, credentials string
-	plan, yes                bool
+	from, swarm, generation, credentials string
+	plan, yes                            bool
 }
 
 // request reads the key and the credentials.
@@ -48,7 +48,7 @@ func (o recoverOptions) request(a *cmdutil.App, keyFile string, addresses skepcl
 		return nil, fmt.Errorf("--from: %w", err)
 	}
 	req := &skepv1.RecoverRequest{
-		Location: location, Swarm: o.swarm, Alone: addresses.Alone,
+		Location: location, Swarm: o.swarm, Generation: o.generation, Alone: addresses.Alone,
 		ListenAddr: addresses.ListenAddr, AdvertiseAddr: addresses.AdvertiseAddr, DataPathAddr: addresses.DataPathAddr,
 	}
 	if req.RecoveryKey, err = a.ReadRecoveryKey(keyFile); err != nil {

@@ -34,7 +34,7 @@ func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 	}
 	if at := plan.GetWrittenAt(); at != nil && time.Since(at.AsTime()) < aliveWithin {
 		warnings = append(warnings, fmt.Sprintf("the swarm has written to the target %s, so it may be alive: "+
-			"make sure that its servers are off, because two swarms would run the same jobs and mix their backups",
+			"make sure that its servers are off, because two swarms would run the same services and jobs",
 			cmdutil.Ago(at.AsTime())))
 	}
 	if plan.GetLeavesSwarm() {
