@@ -465,7 +465,7 @@ func interopNoBackups(t *testing.T, s *harness.Swarm, m, w string) {
 	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "volume", "target", "add", "nas", t.TempDir(),
 		"-o", filepath.Join(t.TempDir(), "key"))
 	s.CreateService(t, m, "saved", append(on(w), "--mount", "source=saved,target=/data", "--label", "skep.backup=@yearly"), "serve")
-	s.WantProblem(t, m, time.Minute, "volume saved of saved.1 is not backed up", "Docker Engine")
+	s.WantProblem(t, m, time.Minute, "volume saved of service saved is not backed up", "Docker Engine")
 	s.Docker(t, m, "service", "rm", "saved")
 }
 

@@ -45,7 +45,10 @@ volumes: {db: }
 	s.must(t, "volume target add nas "+s.location+" --key "+s.key+" --all", "a link that a task may have made")
 	s.must(t, "volume target add nas "+s.location+" --key "+s.key, "covered") // it keeps --all
 	s.refused(t, "volume target add other "+t.TempDir()+" --key "+s.key+" --all", "only one can")
-	s.must(t, "backup now --all", "shop_db, "+photos+", "+conf)
+	s.must(t, "backup now", "shop_db, "+photos+", "+conf) // the link has been dismissed
+	if out := s.must(t, "backup now --state-only", "on target nas"); strings.Contains(out, "shop_db") {
+		t.Errorf("the data was stored too:\n%s", out)
+	}
 	s.must(t, "volume test "+conf, "succeeded")
 	if now := p.TaskID(t, "app"); now != task {
 		t.Errorf("task %s was replaced by %s", task, now)

@@ -203,22 +203,22 @@ func (s *backupSwarm) failCommands(t *testing.T) {
 
 func (s *backupSwarm) shrink(t *testing.T) {
 	s.createStaying(t, "shrunk", "w1", "skep.backup.keep=1d")
-	s.ExecInTask(t, s.m, "shrunk", "sh", "-c", "seq 100000 >/data/file")
+	s.ExecInTask(t, s.m, "shrunk", "sh", "-c", "seq 200000 >/data/file")
 	s.must(t, "volume backup shrunk", "succeeded")
 	password := strings.TrimSpace(s.must(t, "volume key shrunk --key "+s.key, ""))
 	s.wantBackups(t, "shrunk", 1)
 	harness.Run(t, "env", "RESTIC_PASSWORD="+password, "restic", "--no-cache", "-r", s.location+"/volumes/shrunk.1", "backup",
-		"--time", "2020-01-01 00:00:00", "--tag", "skep,mode=pause,bytes=1,swarm="+s.backups(t, "shrunk")[0].GetSwarm(),
+		"--time", "2020-01-01 00:00:00", "--tag", "skep,mode=pause,bytes=2000000,swarm="+s.backups(t, "shrunk")[0].GetSwarm(),
 		"main_test.go") // it has expired
 	s.ExecInTask(t, s.m, "shrunk", "sh", "-c", "seq 3 >/data/file")
 	s.must(t, "volume backup shrunk", "less than a tenth")
-	s.WantProblem(t, s.m, time.Minute, "shrunk.1", "no backup is deleted")
+	s.WantProblem(t, s.m, time.Minute, "shrunk.1", "the larger backups do not expire")
 	s.refused(t, "volume restore shrunk", "choose one with --backup")
 	before := s.backups(t, "shrunk")
 	if len(before) != 3 {
 		t.Fatalf("a backup was deleted after a small one: %v", before)
 	}
-	s.must(t, "volume restore shrunk --plan --backup "+before[1].GetSnapshot()[:8], "589kB")
+	s.must(t, "volume restore shrunk --plan --backup "+before[1].GetSnapshot()[:8], "1.29MB")
 	s.must(t, "volume backup shrunk --accept-size", "succeeded")
 	if now := s.backups(t, "shrunk"); len(now) != 3 || now[0].GetSnapshot() != before[1].GetSnapshot() {
 		t.Errorf("the expired backup must go, and only that: %v", now)

@@ -75,7 +75,7 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 			t.Errorf("the database has %d of %d rows, and had %d before the upgrade", rows, last, afterBackup)
 		}
 
-		project.Sh(t, "skep scale ledger_writer=0; skep backup now; skep volume restore ledger_data")
+		project.Sh(t, "skep scale ledger_writer=0; skep backup now --state-only; skep volume restore ledger_data")
 		restored := rowsUpTo(t, last)
 		if restored == 0 || restored > afterBackup+1 {
 			t.Errorf("the restored database has %d rows, want those of the backup: at most %d", restored, afterBackup+1)

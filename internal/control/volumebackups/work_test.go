@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,7 +35,13 @@ type node struct {
 	list    []*skepv1.VolumeBackup
 	damaged bool
 	// hangs is set while restore tests do not end.
-	hangs      bool
+	hangs bool
+	// stalls is the service whose backups do not end, and orders are those of all backups.
+	stalls string
+	orders []*skepv1.BackupOrder
+	// pauseFailure is as in a reply.
+	pauseFailure string
+
 	controller *volumebackups.Controller
 }
 
@@ -71,6 +78,13 @@ func (n *node) answer(call *skepv1.VolumeCall) *skepv1.VolumeReply {
 		return &skepv1.VolumeReply{Backups: n.list}
 	}
 	order := call.GetBackup()
+	n.orders = append(n.orders, order)
+	if order.GetSlot().GetService() == n.stalls {
+		return nil
+	}
+	if n.pauseFailure != "" {
+		return &skepv1.VolumeReply{PauseFailure: n.pauseFailure}
+	}
 	made := &skepv1.VolumeBackup{Snapshot: rand.Text(), Mode: "pause", Volumes: []string{"db"}, Swarm: order.GetSwarm()}
 	missing := order.GetLast() != "" && len(n.list) == 0
 	n.list = append(n.list, made)
@@ -170,6 +184,48 @@ func TestBackupWithoutAMountedVolumeIsNotGood(t *testing.T) {
 		status := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db", "nfs").after(time.Hour, nothing)
 		if last := status.GetLast(); !strings.Contains(last.GetError(), "volume nfs") || last.GetNumber() != 1 || status.GetGood() != nil {
 			t.Errorf("the status is %v", status)
+		}
+	})
+}
+
+func TestBackupsContinueDuringATest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := lead(t, map[string]string{volumespec.BackupLabel: "*/10 * * * *"}, "db")
+		status := n.after(35*time.Minute, func() { n.hangs = true })
+		if status.GetLast().GetNumber() != 3 || status.GetTestingSince() == nil {
+			t.Fatalf("the status is %v", status)
+		}
+		if last := n.orders[2]; !last.GetBeingRead() || !slices.Contains(last.GetKept(), n.list[0].GetSnapshot()) {
+			t.Errorf("the backup may delete what the test reads: %v", last)
+		}
+	})
+}
+
+func TestFailedPauseIsNotRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db")
+		last := n.after(2*time.Hour, func() { n.pauseFailure = "it would take too long" }).GetLast()
+		if last.GetNumber() != 1 || last.GetError() != "it would take too long" {
+			t.Errorf("the last attempt is %v", last)
+		}
+	})
+}
+
+func TestStalledBackupBlocksNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db")
+		mount := func(c *api.ContainerSpec) {
+			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "slow", Target: "/d"}}
+		}
+		other := fixture.Service("slow", "slow", fixture.WithLabel(volumespec.BackupLabel, "29 0 * * *"), fixture.WithContainer(mount))
+		if _, err := n.state.Update(t.Context(), func(tx *store.Tx) error { return errors.Join(tx.Create(other), oldslots.Put(tx, record("slow"))) }); err != nil {
+			t.Fatal(err)
+		}
+		if status := n.after(32*time.Minute, func() { n.stalls = "slow" }); status.GetLast() != nil {
+			t.Errorf("the backup has not waited for its turn: %v", status)
+		}
+		if status := n.after(5*time.Minute, nothing); status.GetGood() == nil {
+			t.Errorf("the backup still waits: %v", status)
 		}
 	})
 }

@@ -76,8 +76,11 @@ func TestSchedule(t *testing.T) {
 	d.want(day, backups.Nothing)
 	d.do(5*day, backups.Backup, "") // four were missed
 	d.want(5*day+time.Hour, backups.Nothing)
-	d.do(7*day+3*time.Hour, backups.Test, "")
+	if !d.IsTestDue(at(7*day + 3*time.Hour)) {
+		t.Error("the test waits for the backup")
+	}
 	d.do(7*day+3*time.Hour, backups.Backup, "")
+	d.do(7*day+3*time.Hour, backups.Test, "")
 	d.Target = &skepv1.BackupTarget{Name: "other"}
 	d.want(8*day, backups.Enroll)
 }
@@ -168,8 +171,8 @@ func TestWrongClocks(t *testing.T) {
 	d := newDaily(t)
 	d.do(3650*day, backups.Backup, "")
 	d.do(3650*day, backups.Test, "")
-	d.do(4*time.Hour, backups.Test, "") // the next leader has the right time
-	d.do(4*time.Hour, backups.Backup, "")
+	d.do(4*time.Hour, backups.Backup, "") // the next leader has the right time
+	d.do(4*time.Hour, backups.Test, "")
 	d.want(4*time.Hour, backups.Nothing)
 	d.want(3*time.Hour+time.Minute, backups.Nothing) // a leader that is slightly behind repeats nothing
 	d.want(day+3*time.Hour, backups.Backup)
@@ -211,5 +214,50 @@ func TestErrorsAreBoundedAndLoseTheOutput(t *testing.T) {
 	text := backups.Follow(nil, &skepv1.BackupResult{Error: "the dump command exited with status 2: " + strings.Repeat("é", 5000)}).GetError()
 	if got := reason.WithoutOutput(text, ""); len(text) > 1000 || got != "the dump command exited with status 2" {
 		t.Errorf("%d bytes became %q", len(text), got)
+	}
+}
+
+func TestFailedPauseWaitsForTheSchedule(t *testing.T) {
+	d := newDaily(t)
+	d.do(3*time.Hour, backups.Backup, "the pause has reached its limit")
+	d.Status.Last.Final = true
+	d.want(day+3*time.Hour-time.Second, backups.Nothing)
+	d.want(day+3*time.Hour, backups.Backup)
+}
+
+func TestRestoreTestsDoNotRepeatInVain(t *testing.T) {
+	d := newDaily(t)
+	d.do(3*time.Hour, backups.Backup, "")
+	d.do(3*time.Hour, backups.Test, "the test command exited with status 1")
+	d.Status.LastTest.Final, d.Status.LastTest.Snapshot = true, d.Status.GetGood().GetSnapshot()
+	d.want(day, backups.Nothing)
+	d.do(day+3*time.Hour, backups.Backup, "")
+	d.do(day+3*time.Hour, backups.Test, "no room")
+	d.Status.LastTest.Skipped, d.Status.LastTest.OnlyVerified = true, true
+	d.want(2*day, backups.Nothing)
+	d.Status.TestsRequested++
+	d.want(2*day, backups.Test)
+}
+
+func TestIntervalOfRestoreTests(t *testing.T) {
+	for _, tt := range []struct {
+		label string
+		bytes uint64
+		want  time.Duration
+	}{{"", 5e6, 7 * day}, {"", 5e9, 30 * day}, {"12h", 5e9, 12 * time.Hour}, {"3M", 5e6, 90 * day}} {
+		d, all := newDaily(t), labels()
+		if tt.label != "" {
+			all[backups.TestIntervalLabel] = tt.label
+		}
+		d.Config, _ = backups.ParseConfig(all)
+		d.do(3*time.Hour, backups.Backup, "")
+		d.do(3*time.Hour, backups.Test, "")
+		d.Status.Good.Bytes = tt.bytes
+		if due := at(3*time.Hour + tt.want); d.IsTestDue(due.Add(-time.Second)) || !d.IsTestDue(due) {
+			t.Errorf("%q with %d bytes: the next test is not due after %s", tt.label, tt.bytes, tt.want)
+		}
+	}
+	for _, bad := range []string{"", "0d", "weekly", "1y", "9999m", "1d,2w"} {
+		wantError(t, backups.CheckLabel(backups.TestIntervalLabel, bad), "it must be")
 	}
 }

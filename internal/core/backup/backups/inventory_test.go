@@ -178,7 +178,7 @@ func TestBackupCountsOnlyForItsPlaces(t *testing.T) {
 	good := &skepv1.BackupResult{StartedAt: timestamppb.Now(), Directories: []string{"/srv/old"}}
 	inv := backups.Take(swarmWith(t, true, []string{"a_new /srv/old:/old", "a_x /srv/old:/old /srv/new:/new /srv/big:/big"},
 		statusOfAll("a_x", good, &skepv1.PlaceReport{Name: "/srv/big", Omission: skepv1.PlaceReport_TOO_LARGE})))
-	want := []string{"all/a_x.1: /srv/old /srv/new /srv/big", "NOT_COVERED /big: it has more than 50 GiB"} // it keeps its name
+	want := []string{"all/a_x.1: /srv/old /srv/new /srv/big", "NOT_COVERED /big: it has more than 50 GiB, which Skep 1.2 left out"}
 	if diff := cmp.Diff(want, describe(inv)); diff != "" {
 		t.Fatal(diff)
 	}

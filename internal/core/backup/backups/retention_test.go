@@ -2,6 +2,8 @@ package backups_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,7 +24,7 @@ func sized(sizes ...uint64) []*skepv1.VolumeBackup {
 	return list
 }
 
-func TestLarger(t *testing.T) {
+func TestShrunkWithoutSizes(t *testing.T) {
 	accepted, dump := sized(1000, 5, 6), sized(1000, 5)
 	accepted[1].SizeAccepted, dump[1].Mode = true, "dump"
 	again := sized(9000, 500, 5)
@@ -35,7 +37,11 @@ func TestLarger(t *testing.T) {
 		"in steps": {sized(1000, 300, 90), "ab0"}, "restored": {list: sized(1000, 0, 1000)}, "accepted": {list: accepted},
 		"shrinks again": {again, "ab1"}, "first dump": {list: dump},
 	} {
-		if got := backups.Larger(tt.list).GetSnapshot(); got != tt.want {
+		var got string
+		for _, s := range backups.Shrunk(tt.list) {
+			got += s.Earlier.GetSnapshot()
+		}
+		if got != tt.want {
 			t.Errorf("%s: %q, want %q", name, got, tt.want)
 		}
 	}
@@ -48,7 +54,7 @@ func TestSelect(t *testing.T) {
 		for i, swarm := range swarms {
 			list[i].Swarm = swarm
 		}
-		backups.Annotate(list, "own", &skepv1.BackupStatus{Good: &skepv1.BackupResult{Snapshot: recorded}})
+		backups.Annotate(list, backups.Owner{Name: "own"}, &skepv1.BackupStatus{Good: &skepv1.BackupResult{Snapshot: recorded}})
 		return list
 	}
 	for name, tt := range map[string]struct {
@@ -73,6 +79,9 @@ func TestSelect(t *testing.T) {
 		"two other swarms":          {list: by("", "other", "third"), err: "two different swarms"},
 		"untagged over recorded":    {list: by("ab0", "own", ""), err: "does not say which swarm"},
 		"restored state":            {list: by("ab0", "own", "own"), want: "ab1"},
+		"later generation":          {list: by("", "own", "own.20300101-000000"), err: "another swarm"},
+		"generations of another":    {list: by("", "other", "other.20300101-000000"), want: "ab1"},
+		"another's old server":      {list: by("", "other.20300101-000000", "other"), err: "two different swarms"},
 		"empty":                     {err: "no backups"},
 		"shrunk":                    {list: shrunk, err: "less than a tenth of backup ab0"},
 		"shrunk, named":             {list: shrunk, selector: &skepv1.BackupSelector{Snapshot: "ab1"}, want: "ab1"},
@@ -89,9 +98,88 @@ func TestSelect(t *testing.T) {
 func TestFailedTestIsMarked(t *testing.T) {
 	for _, skipped := range []bool{false, true} {
 		list := sized(50, 50)
-		backups.Annotate(list, "own", &skepv1.BackupStatus{LastTest: &skepv1.BackupResult{Snapshot: "ab1", Error: "no", Skipped: skipped}})
+		backups.Annotate(list, backups.Owner{Name: "own"}, &skepv1.BackupStatus{LastTest: &skepv1.BackupResult{Snapshot: "ab1", Error: "no", Skipped: skipped}})
 		if list[0].GetTestFailed() || list[1].GetTestFailed() == skipped {
 			t.Errorf("skipped %v: %v", skipped, list)
+		}
+	}
+}
+
+func ids(list []*skepv1.VolumeBackup) string {
+	var names []string
+	for _, b := range list {
+		names = append(names, b.GetSnapshot())
+	}
+	return strings.Join(names, " ")
+}
+
+func TestRetention(t *testing.T) {
+	year := sized(make([]uint64, 365)...)
+	keep, _ := backups.ParseKeep("3d,2w,2m")
+	expired := backups.Retention{Keep: keep, Within: backups.Recent, Pinned: []string{"ab7"}}.Expired(year)
+	kept := slices.DeleteFunc(year, func(b *skepv1.VolumeBackup) bool { return slices.Contains(expired, b) })
+	if got, want := ids(kept), "ab7 ab333 ab362 ab363 ab364"; got != want { // November 30, and Sunday to Tuesday, December 31
+		t.Errorf("kept %s, want %s", got, want)
+	}
+
+	hours := sized(1, 1, 1)
+	hours[1].Time = timestamppb.New(at(2*day - time.Hour))
+	if got := ids(backups.Retention{Within: backups.Recent}.Expired(hours)); got != "ab0" {
+		t.Errorf("of the last day, %q expire", got)
+	}
+}
+
+// withUploads returns one backup a day of a database of 48 MB, and of uploads with some sizes.
+func withUploads(sizes ...uint64) []*skepv1.VolumeBackup {
+	list := sized(sizes...)
+	for _, b := range list {
+		b.Volumes, b.Directories = []string{"db"}, []string{"/uploads"}
+		b.Sizes = map[string]uint64{"db": 48e6, "/uploads": b.GetBytes()}
+		b.Bytes += 48e6
+	}
+	return list
+}
+
+func TestEachPlaceIsComparedWithItself(t *testing.T) {
+	retention, list := backups.Retention{Keep: map[string]int{"daily": 1}}, withUploads(10, 5e6, 5e6, 0, 0, 0)
+	if shrunk := backups.Shrunk(list); len(shrunk) != 1 || shrunk[0].Place != "/uploads" || shrunk[0].Earlier != list[2] {
+		t.Errorf("shrunk: %v", shrunk)
+	}
+	if got := ids(retention.Expired(list)); got != "ab0 ab3 ab4" {
+		t.Errorf("%q expire, want all but the newest and those with the uploads", got)
+	}
+	for name, want := range map[string]string{"/uploads": "less than a tenth", "shop_app": "less than a tenth", "db": ""} {
+		_, err := backups.Select(list, &skepv1.BackupSelector{Name: name}, at(9*day))
+		wantError(t, err, want)
+	}
+
+	list[3].SizeAccepted = true
+	if got := ids(retention.Expired(list)); got != "ab0 ab1 ab2 ab4" || len(backups.Shrunk(list)) > 0 {
+		t.Errorf("after the size was accepted, %q expire", got)
+	}
+	if shrunk := backups.Shrunk(withUploads(999_999, 0)); len(shrunk) > 0 {
+		t.Errorf("a small place is guarded: %v", shrunk)
+	}
+}
+
+func TestSupersededBackupsExpire(t *testing.T) {
+	for name, tt := range map[string]struct {
+		keep string
+		edit func(old []*skepv1.VolumeBackup)
+		want string
+	}{
+		"within the retention": {keep: "4d", want: "ab0"},
+		"beyond it":            {keep: "2d", want: "ab0 ab1 ab2"},
+		"with other data":      {keep: "2d", edit: func(old []*skepv1.VolumeBackup) { old[0].Volumes = []string{"removed"} }, want: "ab1"},
+		"with shrunk data":     {keep: "2d", edit: func(old []*skepv1.VolumeBackup) { old[1].Sizes["db"] = 1e9 }, want: "ab0"},
+	} {
+		list := withUploads(1, 1, 1, 1, 1)
+		if tt.edit != nil {
+			tt.edit(list[:3])
+		}
+		keep, _ := backups.ParseKeep(tt.keep)
+		if got := ids(backups.Retention{Keep: keep}.ExpiredBy(list[:3], list[3:])); got != tt.want {
+			t.Errorf("%s: %q expire, want %q", name, got, tt.want)
 		}
 	}
 }

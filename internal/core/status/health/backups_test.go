@@ -62,7 +62,7 @@ func TestBackupProblems(t *testing.T) {
 		},
 		"options on the node": {
 			last: recent, good: recent, test: recent, mount: &api.Mount{Type: api.Mount_VOLUME, Source: "nfs", Target: "/nfs"},
-			code: "backup-incomplete", text: "volume nfs of web.1 is not backed up",
+			code: "backup-incomplete", text: "volume nfs of service web is not backed up",
 		},
 		"declared driver": {
 			last: recent, good: recent, test: recent, note: true, code: problemcode.NotBackedUp, text: "volume nfs of service web is not backed up",

@@ -66,7 +66,7 @@ changed, or with --all a deployment. These extra backups never displace the dail
 				return err
 			}
 			if made.File == "" && len(made.Snapshots) == 0 {
-				return errors.New("no backup of the state was made, because this manager has no backup-key and no target stores the swarm's backups: " +
+				return errors.New("no backup was made of the state, because this manager has no backup-key and no target stores it: " +
 					"add one with `skep volume target add --all` or --swarm, or write a file with `skep backup create`")
 			}
 			return a.PrintResponse(made, nil)

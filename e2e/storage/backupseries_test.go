@@ -1,0 +1,104 @@
+package storage
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// TestOldServerReturns lets a server that was given up make backups beside the swarm that has replaced it.
+func TestOldServerReturns(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	old := newBackupSwarm(t, 1, 0)
+	replacement := func() *backupSwarm {
+		s := &backupSwarm{harness.NewSwarm(t, 1, 0), "m1", old.location, old.key}
+		s.LoadImages(t)
+		return s
+	}
+	write := func(s *backupSwarm, row string) {
+		s.ExecInTask(t, s.m, "db", "sh", "-c", "echo "+row+" >>/data/rows")
+		s.must(t, "volume backup db", "succeeded")
+	}
+	wantRows := func(s *backupSwarm, want string) {
+		t.Helper()
+		s.WantRunning(t, s.m, "db", 1, time.Minute)
+		if got := strings.Join(strings.Fields(s.ExecInTask(t, s.m, "db", "cat", "/data/rows")), " "); got != want {
+			t.Errorf("the rows are %q, want %q", got, want)
+		}
+	}
+	recovery := "backup restore --from " + old.location + " -i " + old.key + " --alone --yes"
+	old.must(t, "volume target add nas "+old.location+" --key "+old.key+" --all", "")
+	old.CreateService(t, old.m, "db", []string{"--mount", "source=data,target=/data"})
+	write(old, "before")
+	old.must(t, "backup now --state-only", "on target nas")
+
+	next := replacement()
+	next.must(t, recovery, "running")
+	write(next, "recovered")
+	next.must(t, "backup now --state-only", "on target nas")
+	next.WantProblem(t, next.m, time.Minute)
+
+	write(old, "returned")
+	old.WantProblem(t, old.m, time.Minute, "a swarm that was recovered from this one", "skep backup claim")
+	next.must(t, "volume backups db", "generation first")
+	next.WantProblem(t, next.m, time.Minute, "the swarm that this one has replaced", "generation first")
+	next.must(t, "volume restore db --yes", "done")
+	wantRows(next, "before recovered")
+	next.must(t, "backup prune --keep 1d --yes", "deleted")
+	old.must(t, "volume restore db --yes", "done")
+	wantRows(old, "before returned")
+
+	third := replacement()
+	out, err := third.try(t, recovery)
+	later := regexp.MustCompile(`(?m)^ +(\d{8}-\d{6}): `).FindStringSubmatch(out)
+	if err == nil || later == nil || !strings.Contains(out, "first: ") {
+		t.Fatalf("a further recovery has not asked for a generation: %v\n%s", err, out)
+	}
+	third.must(t, recovery+" --plan --generation "+later[1], "volume data")
+	old.must(t, "backup claim", "on target nas")
+	old.WantProblem(t, old.m, time.Minute)
+	third.must(t, recovery, "running")
+	wantRows(third, "before returned")
+}
+
+// TestFullTarget frees a target without a new backup, and continues the series whichever labels the service gets.
+func TestFullTarget(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	needPrograms(t, "restic")
+	disk := t.TempDir()
+	harness.Run(t, "mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", disk)
+	t.Cleanup(func() { harness.Run(t, "umount", "--lazy", disk) })
+	s := &backupSwarm{harness.NewSwarm(t, 1, 0), "m1", disk, filepath.Join(t.TempDir(), "recovery.key")}
+	s.LoadImages(t)
+	s.CreateService(t, s.m, "db", []string{"--mount", "source=data,target=/data"})
+	s.must(t, "volume target add nas "+disk+" -o "+s.key+" --all", "That covers")
+	s.must(t, "backup now --state-only", "on target nas")
+	change := func() { s.ExecInTask(t, s.m, "db", "sh", "-c", "head -c 5000000 /dev/urandom >/data/file") }
+	for range 3 {
+		change()
+		s.must(t, "volume backup db", "succeeded")
+	}
+	s.must(t, "volume test db", "succeeded")
+	harness.Run(t, "sh", "-c", `cat /dev/zero >"$1" 2>/dev/null; truncate --size=-1M "$1"`, "sh", filepath.Join(disk, "other"))
+	change()
+	s.refused(t, "volume backup db", "no space left")
+
+	s.must(t, "backup prune", "deleted 0 backups")
+	s.refused(t, "backup prune db --keep 1d", "--yes")
+	s.refused(t, "backup prune db --keep soon", "24h,7d")
+	s.must(t, "backup prune db --keep 1d --yes", "deleted 2 backups")
+	s.Docker(t, s.m, "service", "update", "--label-add", "skep.backup.keep=2d", "db")
+	s.must(t, "volume backup db", "succeeded")
+	if _, err := os.Stat(filepath.Join(disk, "volumes")); err == nil || len(s.backups(t, "db")) != 2 {
+		t.Errorf("the label has begun a second series: %v", s.backups(t, "db"))
+	}
+	s.must(t, "volume test db", "succeeded")
+	s.WantProblem(t, s.m, time.Minute)
+}
