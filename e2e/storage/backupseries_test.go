@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -74,7 +75,7 @@ func TestFullTarget(t *testing.T) {
 	needPrograms(t, "restic")
 	disk := t.TempDir()
 	harness.Run(t, "mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", disk)
-	t.Cleanup(func() { harness.Run(t, "umount", "--lazy", disk) })
+	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	s := &backupSwarm{harness.NewSwarm(t, 1, 0), "m1", disk, filepath.Join(t.TempDir(), "recovery.key")}
 	s.LoadImages(t)
 	s.CreateService(t, s.m, "db", []string{"--mount", "source=data,target=/data"})
