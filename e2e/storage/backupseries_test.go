@@ -103,3 +103,40 @@ func TestFullTarget(t *testing.T) {
 	s.must(t, "volume test db", "succeeded")
 	s.WantProblem(t, s.m, time.Minute)
 }
+
+// TestBackupsStayReachable changes the labels of two services that share a volume, and then loses their swarm.
+func TestBackupsStayReachable(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	s := newBackupSwarm(t, 1, 0)
+	s.must(t, "volume target add nas "+s.location+" --key "+s.key+" --all", "")
+	s.NewProject(t, "shop", `
+services:
+  app: {image: IMAGE, command: [serve], volumes: ["pub:/pub", "db:/db"]}
+  worker: {image: IMAGE, command: [serve], volumes: ["pub:/pub", "queue:/queue", "index:/index"]}
+volumes: {pub: , db: , queue: , index: }
+`).Must(t, "", harness.DeployAndWait)
+	s.ExecInTask(t, s.m, "shop_worker", "sh", "-c", "seq 300000 >/queue/file")
+	s.must(t, "backup now", "stored backup")
+	shared := s.backups(t, "shop_worker")[0].GetSnapshot()
+
+	for _, service := range []string{"shop_app", "shop_worker"} {
+		s.Docker(t, s.m, "service", "update", "--detach", "--label-add", "skep.backup.keep=9d", service)
+	}
+	s.must(t, "backup now", "stored backup")
+	s.must(t, "volume restore shop_queue --as shop_copy --backup "+shared, "done")
+
+	s.ExecInTask(t, s.m, "shop_worker", "rm", "/queue/file")
+	s.must(t, "volume backup shop_worker", "less than a tenth")
+	s.refused(t, "volume restore shop_index --plan", "less than a tenth") // it would replace the other volume too
+
+	s.Docker(t, s.m, "service", "update", "--detach", "--label-add", "skep.backup=off", "shop_worker")
+	s.must(t, "backup rm shop_worker --yes", "volumes/shop_worker.1")
+
+	next := &backupSwarm{harness.NewSwarm(t, 1, 0), "m1", s.location, s.key}
+	next.LoadImages(t)
+	next.must(t, "volume target add nas "+s.location+" --key "+s.key, "")
+	next.CreateService(t, next.m, "shop_app", []string{"--mount", "source=shop_db,target=/db", "--label", "skep.backup=" + yearly})
+	next.must(t, "volume backup shop_app", "succeeded")
+	next.refused(t, "volume restore shop_app", "may lack the data of another swarm")
+}

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,9 +75,12 @@ func TestBackupsOfPreviousRelease(t *testing.T) {
 	if out, err := s.Skep(t, "m1", "backup", "now"); err == nil || !strings.Contains(err.Error(), "skep.backup.include") {
 		t.Errorf("the backup has not failed for the large volume: %v\n%s", err, out)
 	}
-	if left := nas.restic(t, "snapshots", "--json", "--no-lock"); strings.Contains(left, stranded) || !strings.Contains(left, "short_id") {
-		t.Errorf("of the superseded backups, exactly the old one must expire: %s", left)
-	}
+	harness.Eventually(t, 2*time.Minute, "of the superseded backups, only the old one expires", func() error {
+		if left := nas.restic(t, "snapshots", "--json", "--no-lock"); strings.Contains(left, stranded) || !strings.Contains(left, "short_id") {
+			return errors.New(left)
+		}
+		return nil
+	})
 	s.Docker(t, "m1", "service", "update", "--label-add", "skep.backup.exclude=/data", "photos")
 	s.wantSkep(t, "backup now", "stored backup")
 	s.WantProblem(t, "m1", time.Minute)

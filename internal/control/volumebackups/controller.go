@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -40,6 +41,8 @@ const (
 	// maxQueued run side by side then.
 	turn      = 5 * time.Minute
 	maxQueued = 4
+	// expiryKey is that of the job which prunes the superseded series.
+	expiryKey = "superseded"
 )
 
 // Config is what a Controller needs. All fields are required.
@@ -104,6 +107,8 @@ type term struct {
 	lags  map[string]backups.Lag // by target
 	ended chan string
 	group sync.WaitGroup
+	// mayExpire is set when a job of a series has ended, which may let superseded backups expire.
+	mayExpire bool
 }
 
 // Run does the leader's work until ctx ends, or until it cannot write.
@@ -141,6 +146,7 @@ func (c *Controller) Run(ctx context.Context) error {
 // forget removes a job that has ended, and all others that have by now.
 func (t *term) forget(key string) {
 	for {
+		t.mayExpire = t.mayExpire || t.jobs[key].slot.Record != nil
 		delete(t.jobs, key)
 		select {
 		case key = <-t.ended:
@@ -258,24 +264,29 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 		if slot.Due(clock) == backups.Enroll && !t.running(slot.Series().Path()) {
 			t.start(ctx, slot.Series().Path(), job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
 		} else if !t.running(slot.Series().Path()) && !slot.IsDisplaced(s, all) {
-			t.startDue(ctx, slot, owners, clock)
+			t.startDue(ctx, s, slot, owners, clock)
 		}
+	}
+	if t.mayExpire && !t.running(expiryKey) {
+		t.mayExpire = false
+		t.start(ctx, expiryKey, job{}, t.expireSuperseded)
 	}
 	return t.copySwarmWhereDue(ctx, s) || used
 }
 
 // startDue starts the work of a slot that has no backup in progress. A test begins only then, because a backup deletes
-// data unless it knows of the test. The backup never waits for it.
-func (t *term) startDue(ctx context.Context, slot backups.Slot, owners teams.Owners, clock time.Time) {
+// data unless it knows of the test. The backup waits for it only on a node of 1.2.0, which cannot be told.
+func (t *term) startDue(ctx context.Context, s *store.Snapshot, slot backups.Slot, owners teams.Owners, clock time.Time) {
 	test := job{slot: slot, queue: slot.Queue(owners, backups.Test), began: clock}
 	if key := testKey(slot.Series()); slot.IsTestDue(clock) && !t.running(key) && t.hasRoom(test) {
 		t.start(ctx, key, test, func(ctx context.Context) error { return t.work(ctx, slot, backups.Test, "") })
 	}
 	next, work := job{slot: slot, queue: slot.Queue(owners, backups.Backup), began: clock}, slot.Due(clock)
-	if work == backups.Test || !t.hasRoom(next) {
+	beingTested := t.jobs[testKey(slot.Series())].slot.Status.GetGood().GetSnapshot()
+	wouldDisturbTest := beingTested != "" && feature.LevelOf(s.Node(slot.NodeID()).GetDescription()) <= feature.LevelPrevious
+	if work == backups.Test || wouldDisturbTest || !t.hasRoom(next) {
 		return
 	}
-	beingTested := t.jobs[testKey(slot.Series())].slot.Status.GetGood().GetSnapshot()
 	t.start(ctx, slot.Series().Path(), next, func(ctx context.Context) error {
 		if work == backups.Check {
 			return t.check(ctx, slot)

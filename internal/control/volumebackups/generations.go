@@ -7,6 +7,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -36,6 +38,12 @@ func (c *Controller) ClaimBackups(ctx context.Context, _ *skepv1.ClaimBackupsReq
 	err := c.users.Update(ctx, func(tx *store.Tx) (err error) {
 		if _, err := backups.Target(tx.Snapshot(), ""); len(backups.Targets(tx.Snapshot())) == 0 {
 			return err
+		}
+		for _, status := range backups.List(tx.Snapshot()) {
+			if status.GetRunningSince() != nil { // it would end up in the generation that has been replaced
+				return model.Errorf(model.Precondition, "a backup of %s is in progress: wait for it, or run `skep volume cancel %[1]s`",
+					volumes.SlotName(status.GetSlot()))
+			}
 		}
 		generation, err = backups.BeginGeneration(tx, c.cfg.Random, c.cfg.Clock())
 		return err

@@ -19,17 +19,19 @@ func (c *Controller) DeleteBackups(ctx context.Context, req *skepv1.DeleteBackup
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	inventory := backups.Take(s)
 	list := slices.DeleteFunc(backups.List(s), func(status *skepv1.BackupStatus) bool {
-		return !strings.EqualFold(status.GetSlot().GetService(), req.GetService()) || status.GetGood() == nil
+		return !strings.EqualFold(status.GetSlot().GetService(), req.GetService()) || status.GetGood() == nil ||
+			inventory.Continues(backups.SeriesOf(status)) || hasSchedule(s, inventory.Slots(), status)
 	})
 	switch {
-	case s.IDByName(model.Services, req.GetService()) != "":
-		err = model.Errorf(model.Precondition, "service %s exists, so its backups stay: delete its older ones with "+
+	case len(list) == 0 && s.IDByName(model.Services, req.GetService()) != "":
+		err = model.Errorf(model.Precondition, "service %s exists and is backed up, so its backups stay: delete its older ones with "+
 			"`skep backup prune %[1]s --keep 1d`", req.GetService())
 	case len(list) == 0:
 		err = model.Errorf(model.NotFound, "the swarm knows no backups of a service named %s", req.GetService())
 	default:
-		err = backups.Take(s).CheckUnneeded(list)
+		err = inventory.CheckUnneeded(list)
 	}
 	for i := 0; err == nil && !req.GetDryRun() && i < len(list); i++ {
 		err = c.deleteSeries(ctx, s, list[i])

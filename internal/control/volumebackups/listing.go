@@ -143,6 +143,26 @@ func (l *listing) only(place string) *listing {
 	return &part
 }
 
+// with returns its backups, together with those of other listings that are of the same subject.
+func (l *listing) with(others []*listing) *skepv1.ListVolumeBackupsResponse {
+	merged := &skepv1.ListVolumeBackupsResponse{
+		Slot: l.GetSlot(), Target: l.GetTarget(), ChecksOrigin: true, RestoredState: l.GetRestoredState(), Backups: slices.Clone(l.GetBackups()),
+	}
+	places := slices.Concat(l.subject.Volumes, l.subject.Directories, l.subject.Wanted())
+	for _, other := range others {
+		isOfSlot := strings.EqualFold(volumes.SlotName(other.series), volumes.SlotName(l.GetSlot()))
+		for _, b := range other.GetBackups() {
+			if other != l && (isOfSlot || slices.ContainsFunc(places, func(place string) bool { return backups.Contains(b, place) })) {
+				merged.Backups = append(merged.Backups, b)
+			}
+		}
+	}
+	if len(merged.GetBackups()) > len(l.GetBackups()) { // one repository is in the right order even if a clock was wrong
+		slices.SortStableFunc(merged.Backups, func(a, b *skepv1.VolumeBackup) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
+	}
+	return merged
+}
+
 // pick returns the listing that has the backup that a user means. fits selects the backups that are of use.
 func pick(list []*listing, selector *skepv1.BackupSelector, fits func(*skepv1.VolumeBackup) bool) *listing {
 	anyBackup := func(*skepv1.VolumeBackup) bool { return true }

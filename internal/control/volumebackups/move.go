@@ -61,16 +61,13 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 	if err != nil {
 		return nil, err
 	}
-	isRestoring := slices.ContainsFunc(transfers.List(s), func(t *skepv1.VolumeTransfer) bool {
-		return !transfers.Ended(t) && t.GetBackup().GetTarget() == old.GetName()
-	})
 	switch {
 	case target.GetLocation() == old.GetLocation():
 		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one", old.GetName())
 	case target.GetRecoveryKey() == old.GetRecoveryKey():
 		return nil, model.Errorf(model.Exists, "backup target %s has that recovery key already: write a new one to another file with -o",
 			old.GetName())
-	case isRestoring || recoveries.Get(s) != nil:
+	case isRestoring(s, old.GetName()) || recoveries.Get(s) != nil:
 		return nil, model.Errorf(model.Precondition, "backup target %s is needed for a restore or a recovery: "+
 			"wait until `skep status` shows none", old.GetName())
 	}
@@ -82,6 +79,13 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 		}
 	}
 	return target, nil
+}
+
+// isRestoring reports whether a restore from the target with a name is in progress.
+func isRestoring(s *store.Snapshot, target string) bool {
+	return slices.ContainsFunc(transfers.List(s), func(t *skepv1.VolumeTransfer) bool {
+		return !transfers.Ended(t) && t.GetBackup().GetTarget() == target
+	})
 }
 
 // forgetBackups resets the statuses of a target's backups, which its new location does not have.

@@ -54,9 +54,8 @@ func (c *Controller) addAllSlots(
 	for number, last := uint64(1), uint64(1); number <= last+maxGap; number++ {
 		other := l
 		if number != l.GetSlot().GetSlot() {
-			series := backups.Series{Service: l.series.Service, Slot: number, All: l.series.All}
 			var err error
-			if other, err = c.open(ctx, l.query, volumes.SlotOf(series), series, l.GetTarget()); err != nil {
+			if other, err = c.openSlot(ctx, l, number); err != nil {
 				return err
 			}
 		}
@@ -68,4 +67,16 @@ func (c *Controller) addAllSlots(
 		}
 	}
 	return nil
+}
+
+// openSlot reads the backups of another slot of a listing's service. One that was added after a label is in the other
+// directory of the target.
+func (c *Controller) openSlot(ctx context.Context, l *listing, number uint64) (*listing, error) {
+	series := backups.Series{Service: l.series.Service, Slot: number, All: l.series.All}
+	other, err := c.open(ctx, l.query, volumes.SlotOf(series), series, l.GetTarget())
+	if err != nil || len(other.GetBackups()) > 0 || !series.All {
+		return other, err
+	}
+	series.All = false
+	return c.open(ctx, l.query, volumes.SlotOf(series), series, l.GetTarget())
 }

@@ -1,6 +1,7 @@
 package volumebackups
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
+	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,21 +49,25 @@ func (c *Controller) pruningOf(status *skepv1.BackupStatus, slot backups.Slot) p
 	return p
 }
 
-// expireSuperseded prunes the series that a slot has superseded. After a failure, the next backup tries again.
-func (c *Controller) expireSuperseded(ctx context.Context, slot backups.Slot) {
-	if len(backups.List(c.cfg.State.View())) < 2 {
-		return
-	}
+// expireSuperseded prunes the series that others have superseded, each once a day.
+func (c *Controller) expireSuperseded(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
 	defer cancel()
-	for _, status := range backups.Take(c.cfg.State.View()).Superseded(slot) {
-		if c.cfg.Clock().Sub(status.GetLastCheck().GetEndedAt().AsTime()) < expiryInterval {
+	inventory := backups.Take(c.cfg.State.View())
+	for _, slot := range inventory.Slots() {
+		if slot.Err != nil || slot.Status.GetGood() == nil || slot.Status.GetLast().GetError() != "" {
 			continue
 		}
-		if r := c.prune(ctx, c.pruningOf(status, slot)); r.GetError() != "" {
-			c.cfg.Log.Warn("superseded backups not pruned", slog.String("repository", r.GetPath()), slog.String("error", r.GetError()))
+		for _, status := range inventory.Superseded(slot) {
+			if c.cfg.Clock().Sub(status.GetLastCheck().GetEndedAt().AsTime()) < expiryInterval {
+				continue
+			}
+			if r := c.prune(ctx, c.pruningOf(status, slot)); r.GetError() != "" {
+				c.cfg.Log.Warn("superseded backups not pruned", slog.String("repository", r.GetPath()), slog.String("error", r.GetError()))
+			}
 		}
 	}
+	return nil
 }
 
 // PruneBackups implements skepv1.VolumeBackupsServer.
@@ -127,15 +134,17 @@ func (c *Controller) prune(ctx context.Context, p pruning) *skepv1.PrunedReposit
 	series := backups.SeriesOf(p.status)
 	result := &skepv1.PrunedRepository{Target: p.status.GetTarget(), Path: series.Path()}
 	err := c.pruneRepository(ctx, p, result)
-	if err == nil && p.successor != nil && !p.dryRun {
-		_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-			if _, isContinued := backups.Take(tx.Snapshot()).Slot(series); result.GetKept() == 0 && !isContinued {
+	if p.successor != nil && !p.dryRun {
+		isEmpty := err == nil && result.GetKept() == 0
+		_, recordErr := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+			if isEmpty && !backups.Take(tx.Snapshot()).Continues(series) {
 				return backups.Remove(tx, series)
 			}
 			return c.edit(tx, series, func(status *skepv1.BackupStatus) {
 				status.LastCheck = &skepv1.BackupResult{EndedAt: timestamppb.New(c.cfg.Clock())}
 			})
 		})
+		err = cmp.Or(err, recordErr)
 	}
 	if err != nil {
 		result.Error = err.Error()
@@ -148,6 +157,9 @@ func (c *Controller) pruneRepository(ctx context.Context, p pruning, result *ske
 	if work, _ := backups.Running(series.Status(s)); work != backups.Nothing {
 		return model.Errorf(model.Precondition, "a %s is in progress: wait for it, or run `skep volume cancel %s`",
 			work.Noun(), volumes.SlotName(series))
+	}
+	if isRestoring(s, p.status.GetTarget()) || recoveryplan.AwaitsRestores(s, recoveries.Get(s)) {
+		return model.Errorf(model.Precondition, "a restore or a recovery needs the target: wait until `skep status` shows none")
 	}
 	target, err := backups.Target(s, p.status.GetTarget())
 	if err != nil {

@@ -195,6 +195,10 @@ func (r *restoration) add(ctx context.Context, o *restores.Order, name string, i
 		if p.Backup, err = r.search(ctx, o.Slots, name); err != nil {
 			return err
 		}
+	} else if asked := r.req.GetBackup(); asked.GetSnapshot() == "" && asked.GetAt() == nil { // the user may have named another place
+		if _, err := r.choose(&skepv1.BackupSelector{Name: name}); err != nil {
+			return err
+		}
 	}
 	if !backups.IsDirectory(name) {
 		if p.Backup == nil && !r.isExcluded(name) { // the mover refuses to leave it behind

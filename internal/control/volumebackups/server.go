@@ -18,16 +18,8 @@ func (c *Controller) ListVolumeBackups(ctx context.Context, req *skepv1.BackupSe
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	resp := list[0].ListVolumeBackupsResponse
-	for _, l := range list[1:] {
-		if len(resp.GetBackups()) == 0 && len(l.GetBackups()) > 0 {
-			resp = l.ListVolumeBackupsResponse
-		} else if len(l.GetBackups()) > 0 {
-			resp.Backups = slices.SortedStableFunc(slices.Values(slices.Concat(resp.GetBackups(), l.GetBackups())),
-				func(a, b *skepv1.VolumeBackup) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
-		}
-	}
-	return resp, nil
+	first := list[max(0, slices.IndexFunc(list, func(l *listing) bool { return len(l.GetBackups()) > 0 }))]
+	return first.with(list), nil
 }
 
 // RestoreVolume implements skepv1.VolumeBackupsServer.
@@ -54,7 +46,7 @@ func (c *Controller) restoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	}
 	r := &restoration{listing: l, c: c, req: req, backup: b, locator: l.locate(b), listings: list}
 	r.locator.Primary = primary
-	if r.warnings, err = restores.Check(l.state, l.ListVolumeBackupsResponse, b, req); err != nil {
+	if r.warnings, err = restores.Check(l.state, l.with(list), b, req); err != nil {
 		return nil, err
 	}
 	t, err := r.transfer(ctx)

@@ -235,10 +235,13 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 		}
 		inventory := backups.Take(s)
 		for service := range s.Services() {
+			if !backups.Labeled(service) {
+				continue
+			}
 			own, _ := backups.TargetOf(s, service, nil) // nil if it has none
 			slots := inventory.SlotsOf(model.NameOf(service))
 			isUsed := slices.ContainsFunc(slots, func(slot backups.Slot) bool { return slot.HasLabels && proto.Equal(slot.Target, target) })
-			if backups.Labeled(service) && (isUsed || len(slots) == 0 && proto.Equal(own, target)) {
+			if isUsed || len(slots) == 0 && proto.Equal(own, target) {
 				return model.Errorf(model.Precondition, "backup target %s is in use by service %s: change its label %s, or remove %s",
 					target.GetName(), model.NameOf(service), backups.TargetLabel, volumespec.BackupLabel)
 			}

@@ -100,8 +100,7 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	return err
 }
 
-// makeBackup fills in the result of a backup, and looks after the repositories that it has taken the place of. It reports
-// whether the node has repaired the repository.
+// makeBackup fills in the result of a backup, and reports whether the node has repaired the repository.
 func (c *Controller) makeBackup(ctx context.Context, slot backups.Slot, beingTested string, result *skepv1.BackupResult) (bool, error) {
 	reply, err := c.backUp(ctx, slot, beingTested)
 	if err != nil {
@@ -116,9 +115,6 @@ func (c *Controller) makeBackup(ctx context.Context, slot backups.Slot, beingTes
 	}
 	if slot.HasLabels { // a recovery takes the newest backup of each place, whichever series has it
 		c.markPredecessors(ctx, slot.Record)
-	}
-	if result.GetError() == "" && result.GetSnapshot() != "" {
-		c.expireSuperseded(ctx, slot)
 	}
 	return reply.GetRepaired(), nil
 }

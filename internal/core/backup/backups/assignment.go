@@ -24,7 +24,15 @@ func (inv *Inventory) addOwnSlots(service *api.Service, uses []*use) {
 	}
 	var own []*Slot
 	for _, slot := range Slots(inv.s, service) {
-		own = append(own, &slot)
+		if !Labeled(service) && !c.dumps() { // its labels only adjust what --all would store
+			slot.Volumes = slices.DeleteFunc(slot.Volumes, func(v *skepv1.LocalVolume) bool {
+				at := location{slot.NodeID(), v.GetName()}
+				return inv.stored[at] != nil || slices.ContainsFunc(inv.usesAt[at], func(u *use) bool { return u.isOversized })
+			})
+		}
+		if len(slot.Volumes) > 0 {
+			own = append(own, &slot)
+		}
 		for _, v := range slot.Volumes {
 			if at := (location{slot.NodeID(), v.GetName()}); !c.dumps() && inv.stored[at] == nil {
 				inv.stored[at] = &slot
@@ -61,8 +69,7 @@ func (inv *Inventory) store(slot *Slot, u *use) {
 	if u.volume != nil {
 		slot.Volumes = append(slot.Volumes, u.volume)
 	}
-	// A place that has been stored must not drop out of its backups when it is mounted from the network.
-	isLimited := !Contains(slot.Status.GetGood(), u.GetName()) && !slices.ContainsFunc(inv.usesAt[u.location()], func(other *use) bool {
+	isLimited := !slices.ContainsFunc(inv.usesAt[u.location()], func(other *use) bool {
 		return slices.Contains(other.include, other.GetPath())
 	})
 	slot.Places = append(slot.Places, &skepv1.PlaceOrder{Name: u.GetName(), Limited: isLimited})

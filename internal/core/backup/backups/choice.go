@@ -24,7 +24,7 @@ func Annotate(list []*skepv1.VolumeBackup, owner Owner, status *skepv1.BackupSta
 		b.TestFailed = id == test.GetSnapshot() && test.GetError() != "" && !test.GetSkipped()
 		b.Recorded = id == status.GetGood().GetSnapshot()
 		b.Foreign = b.GetSwarm() != "" && !owner.Owns(b.GetSwarm(), b.GetTime().AsTime())
-		b.EarlierGeneration = b.GetForeign() && Follows(owner.Name, b.GetSwarm())
+		b.EarlierGeneration = b.GetForeign() && owner.hasReplaced(b.GetSwarm(), b.GetTime().AsTime())
 	}
 }
 
@@ -32,8 +32,12 @@ func Annotate(list []*skepv1.VolumeBackup, owner Owner, status *skepv1.BackupSta
 // Unless the user has named a backup, it passes over those of an earlier generation, and refuses to guess.
 func Select(list []*skepv1.VolumeBackup, selector *skepv1.BackupSelector, clock time.Time) (*skepv1.VolumeBackup, error) {
 	name, id := selector.GetName(), strings.ToLower(selector.GetSnapshot())
-	if later := slices.DeleteFunc(slices.Clone(list), (*skepv1.VolumeBackup).GetEarlierGeneration); id == "" && len(later) > 0 {
-		list = later
+	if id == "" && len(list) > 0 {
+		list = slices.DeleteFunc(slices.Clone(list), (*skepv1.VolumeBackup).GetEarlierGeneration)
+		if len(list) == 0 {
+			return nil, model.Errorf(model.Precondition, "only an earlier generation of the swarm has backed up %s: choose a backup with "+
+				"--backup; `skep volume backups %[1]s` lists them", name)
+		}
 	}
 	matching := slices.DeleteFunc(slices.Clone(list), func(b *skepv1.VolumeBackup) bool {
 		return !strings.HasPrefix(b.GetSnapshot(), id) || selector.GetAt() != nil && b.GetTime().AsTime().After(selector.GetAt().AsTime())

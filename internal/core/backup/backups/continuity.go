@@ -38,6 +38,9 @@ func (inv *Inventory) continueSeries() {
 			slot.series, slot.Status, slot.Target, last = series, status, target, backup.GetStartedAt().AsTime()
 		}
 		taken[slot.series] = true
+		for _, order := range slot.Places { // one that has been stored must not drop out when it is mounted from the network
+			order.Limited = order.GetLimited() && !Contains(slot.Status.GetGood(), order.GetName())
+		}
 	}
 }
 
@@ -84,13 +87,9 @@ func (inv *Inventory) formerSeries(slot *Slot) (list []*skepv1.BackupStatus) {
 	return list
 }
 
-// Slot returns what a series stores now, and false if it has ended.
-func (inv *Inventory) Slot(series Series) (Slot, bool) {
-	i := slices.IndexFunc(inv.slots, func(slot *Slot) bool { return slot.series == series })
-	if i < 0 {
-		return Slot{}, false
-	}
-	return *inv.slots[i], true
+// Continues reports whether a series still gets backups.
+func (inv *Inventory) Continues(series Series) bool {
+	return slices.ContainsFunc(inv.slots, func(slot *Slot) bool { return slot.series == series })
 }
 
 // Superseded returns the status of each series that has ended, and whose places a slot stores in its stead. The series of a
@@ -100,7 +99,7 @@ func (inv *Inventory) Superseded(by Slot) []*skepv1.BackupStatus {
 		return nil
 	}
 	return slices.DeleteFunc(inv.formerSeries(&by), func(status *skepv1.BackupStatus) bool {
-		_, isContinued := inv.Slot(SeriesOf(status))
+		isContinued := SeriesOf(status) == by.series || inv.Continues(SeriesOf(status))
 		return isContinued || !slices.ContainsFunc(by.Names(), func(name string) bool { return Contains(status.GetGood(), name) })
 	})
 }

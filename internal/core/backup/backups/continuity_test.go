@@ -38,6 +38,10 @@ func TestPlacesKeepTheirSeries(t *testing.T) {
 			[]string{"a_web up:/up own:/own", "a_worker up:/up skep.backup=@daily"}, statuses{seriesWith("all", "a_web", 1, "up", "own")},
 			[]string{"volumes/a_worker.1: up", "all/a_web.1: own"},
 		},
+		"both writers get one": {
+			[]string{"a_web up:/up skep.backup.keep=9d", "a_worker up:/up skep.backup.keep=9d"}, statuses{seriesWith("all", "a_web", 1, "up")},
+			[]string{"all/a_web.1: up"},
+		},
 		"the writer is of another stack": {
 			[]string{"a_web up:/up", "b_web up:/up skep.backup=@daily"}, statuses{seriesWith("all", "a_web", 1, "up")}, []string{"volumes/b_web.1: up"},
 		},

@@ -76,6 +76,13 @@ func (o Owner) Owns(writer string, at time.Time) bool {
 	})
 }
 
+// hasReplaced reports whether a write that it does not own is known to be unwanted: that of an ancestor, or of an earlier
+// generation since this one began. Any other may have the newest data, as after the restore of an old state.
+func (o Owner) hasReplaced(writer string, at time.Time) bool {
+	isAncestor := slices.ContainsFunc(o.Ancestors, func(a *skepv1.BackupWriter) bool { return a.GetSwarm() == writer })
+	return isAncestor || Follows(o.Name, writer) && !at.Before(Began(o.Name))
+}
+
 // IsSecondWriter reports whether a write is that of a later generation, or of an earlier one since this one began.
 func (o Owner) IsSecondWriter(w *skepv1.BackupWriter) bool {
 	if w.GetSwarm() == o.Name || SwarmOf(w.GetSwarm()) != SwarmOf(o.Name) {

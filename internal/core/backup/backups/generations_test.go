@@ -102,3 +102,12 @@ func TestStatesOfOtherGenerationsStay(t *testing.T) {
 		}
 	}
 }
+
+func TestOldStateDoesNotHideNewerBackups(t *testing.T) {
+	old := swarmWith(t, true, nil)
+	list := sized(1, 1)
+	list[0].Swarm, list[1].Swarm = backups.OwnerOf(old).Name, backups.OwnerOf(recovered(t, old, time.Hour)).Name
+	backups.Annotate(list, backups.OwnerOf(recovered(t, old, 2*day)), nil)
+	_, err := backups.Select(list, nil, at(3*day))
+	wantError(t, err, "another swarm")
+}

@@ -309,10 +309,14 @@ func (inv *Inventory) Slots() (list []Slot) {
 }
 
 // SlotsOf returns those of Slots that store data of the service with a name.
-func (inv *Inventory) SlotsOf(service string) []Slot {
-	return slices.DeleteFunc(inv.Slots(), func(slot Slot) bool {
-		return !slices.ContainsFunc(slot.Members, func(m *skepv1.Slot) bool { return strings.EqualFold(m.GetService(), service) })
-	})
+func (inv *Inventory) SlotsOf(service string) (list []Slot) {
+	for _, slot := range inv.slots {
+		isMember := slices.ContainsFunc(slot.Members, func(m *skepv1.Slot) bool { return strings.EqualFold(m.GetService(), service) })
+		if isMember && inv.sees(slot.Service) {
+			list = append(list, *slot)
+		}
+	}
+	return list
 }
 
 // Find returns the backups that a user means by a volume, the path of a directory, SERVICE or SERVICE.SLOT. A volume or a

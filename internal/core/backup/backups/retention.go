@@ -23,9 +23,10 @@ type Retention struct {
 	Pinned []string
 }
 
-// Expired returns the backups of one owner that may be deleted. The list is in the order in which they were made.
+// Expired returns the backups of one owner that may be deleted. The list is in the order in which they were made. None
+// expires if a clock was wrong.
 func (r Retention) Expired(list []*skepv1.VolumeBackup) []*skepv1.VolumeBackup {
-	if len(list) == 0 {
+	if len(list) == 0 || DatedLater(list) != nil {
 		return nil
 	}
 	newest := list[len(list)-1]
@@ -34,6 +35,16 @@ func (r Retention) Expired(list []*skepv1.VolumeBackup) []*skepv1.VolumeBackup {
 		isRecent := newest.GetTime().AsTime().Sub(b.GetTime().AsTime()) < r.Within
 		return isRecent || slices.Contains(kept, b.GetSnapshot())
 	})
+}
+
+// DatedLater returns a backup that is dated later than the last of a list, or nil.
+func DatedLater(list []*skepv1.VolumeBackup) *skepv1.VolumeBackup {
+	for _, b := range list {
+		if b.GetTime().AsTime().After(list[len(list)-1].GetTime().AsTime()) {
+			return b
+		}
+	}
+	return nil
 }
 
 // lastOfPeriods returns the ID of the last backup in each kept period. Only the periods that have a backup count.

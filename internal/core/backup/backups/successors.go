@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -17,14 +18,17 @@ const (
 	SupersedesTag = "supersedes"
 )
 
-// Predecessors returns the status of each slot that has backed up a volume of a slot, and whose service was removed or
-// has no schedule any more.
+// Predecessors returns the status of each series that has ended, and is named after another slot with a volume of a slot.
+// The service of that was removed, or has no schedule any more.
 func Predecessors(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*skepv1.BackupStatus) {
 	for _, other := range sharers(volumes.List(s, ""), record) {
-		retired := !strings.EqualFold(other.GetService(), record.GetService()) && !HasOwn(s, volumes.Service(s, other))
-		if status := Status(s, other); retired && status.GetGood() != nil {
-			list = append(list, status)
+		if !strings.EqualFold(other.GetService(), record.GetService()) && !HasOwn(s, volumes.Service(s, other)) {
+			list = append(list, statusesOf(s, other)...)
 		}
 	}
-	return list
+	if len(list) == 0 {
+		return nil
+	}
+	inv := Take(s)
+	return slices.DeleteFunc(list, func(status *skepv1.BackupStatus) bool { return inv.Continues(SeriesOf(status)) })
 }

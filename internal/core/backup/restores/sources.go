@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -62,10 +63,31 @@ func Find(s *store.Snapshot, name string) (sub Subject, err error) {
 		}
 	}
 	add(own, holder(own))
-	if own.Status(s).GetGood() == nil || all.Status(s) != nil || backups.AllTarget(s) != nil {
-		add(all, holder(all))
+	add(all, holder(all))
+	for _, slot := range sub.sharers(s, inv) { // it may have shared their series until labels have split them
+		add(slot.Series(), slot.NodeID())
 	}
 	return sub, nil
+}
+
+// sharers returns the backups of the other services of its stack that share data with it.
+func (sub Subject) sharers(s *store.Snapshot, inv *backups.Inventory) (list []backups.Slot) {
+	stackOf := func(service string) string {
+		return stackname.FromLabel(volumes.Service(s, &skepv1.Slot{Service: service}).GetSpec().GetAnnotations())
+	}
+	own, nodeID := sub.Slot.GetService(), transfers.Record(s, sub.Slot).GetCurrent().GetNodeId()
+	for _, p := range inv.Places() {
+		isShared := slices.Contains(sub.Volumes, p.GetName()) || slices.Contains(sub.Directories, p.GetName())
+		if !isShared || strings.EqualFold(p.GetService(), own) || stackOf(own) == "" || stackOf(p.GetService()) != stackOf(own) {
+			continue
+		}
+		for _, slot := range inv.SlotsOf(p.GetService()) {
+			if slot.NodeID() == nodeID && slot.Config.Mode != backups.Dump && slot.Status.GetGood() != nil {
+				list = append(list, slot)
+			}
+		}
+	}
+	return list
 }
 
 // Wanted returns the places of which a backup must have one to be of the subject. It is empty if none is known.

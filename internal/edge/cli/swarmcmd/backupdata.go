@@ -120,7 +120,8 @@ func backupRm(a *cmdutil.App) *cobra.Command {
 		Use:   "rm SERVICE...",
 		Short: "Delete the backups of removed services",
 		Long: `Delete the backups of services that were removed. These never expire, and skep status names them after
-30 days. The command lists them, and asks for confirmation.`,
+30 days. For a service that exists, delete the series that have ended, as after you have excluded its data or
+replaced its dump. The command lists them, and asks for confirmation.`,
 		Example: `  skep backup rm shop_db`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {

@@ -37,7 +37,7 @@ data that has shrunk since.`,
 			if err := printPrunePlan(a, plan); err != nil {
 				return err
 			}
-			if countExpired(plan) > 0 {
+			if countExpired(plan) > 0 || pruneErrors(plan) != nil { // it is unknown what would expire there
 				if err := a.Confirm(yes); err != nil {
 					return err
 				}
