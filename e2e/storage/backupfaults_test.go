@@ -53,7 +53,9 @@ func (s *backupSwarm) killWhilePaused(t *testing.T) {
 		}
 		return nil
 	}
-	// The second pass reads this file again, which gives the test time to notice the pause.
+	// With so many files in a directory, the second pass runs during the pause. It reads the large one again, which gives the
+	// test time to notice.
+	harness.Run(t, "sh", "-c", `cd "$1" && seq 10001 | xargs touch`, "sh", data)
 	harness.Run(t, "truncate", "-s", "1G", filepath.Join(data, "large"))
 	s.must(t, "volume backup -d paused", "")
 	harness.Run(t, "touch", filepath.Join(data, "large"))

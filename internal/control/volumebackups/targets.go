@@ -120,8 +120,8 @@ func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 	return nil
 }
 
-// probe creates the marker of a target, unless it has one, and returns a warning for each node that cannot use it. Only
-// one node is sent the credentials of a server.
+// probe creates the marker of a target, unless it has one, and has a node store and delete something in it. It returns a
+// warning for each node that cannot use the target. Only one node is sent the credentials of a server.
 func (c *Controller) probe(ctx context.Context, s *store.Snapshot, target *skepv1.BackupTarget) (warnings []string, _ error) {
 	repo, err := repository(s, target, backups.MarkerPath)
 	if err != nil {
@@ -149,17 +149,19 @@ func (c *Controller) probe(ctx context.Context, s *store.Snapshot, target *skepv
 	if i := slices.IndexFunc(errs, func(err error) bool { return model.KindOf(err) == model.Denied }); i >= 0 {
 		return nil, otherKey(errs[i])
 	}
-	if !local || !slices.Contains(errs, nil) {
-		i := slices.IndexFunc(errs, func(err error) bool { return err == nil || model.KindOf(err) == model.NotFound })
-		if i < 0 {
-			return nil, model.Errorf(model.Precondition, "no node can use the target: %w", cmp.Or(errs...))
-		}
-		if _, err := c.ask(ctx, nodes[i], &skepv1.VolumeCall{Action: skepv1.VolumeCall_CHECK, Repository: repo, Create: true}); err != nil {
-			return nil, otherKey(err)
-		}
-		if local {
-			errs = check(call)
-		}
+	i := slices.Index(errs, nil)
+	isNew := i < 0
+	if isNew {
+		i = slices.IndexFunc(errs, func(err error) bool { return model.KindOf(err) == model.NotFound })
+	}
+	if i < 0 {
+		return nil, model.Errorf(model.Precondition, "no node can use the target: %w", cmp.Or(errs...))
+	}
+	if _, err := c.ask(ctx, nodes[i], &skepv1.VolumeCall{Action: skepv1.VolumeCall_CHECK, Repository: repo, Create: true}); err != nil {
+		return nil, otherKey(err)
+	}
+	if local && isNew {
+		errs = check(call)
 	}
 	for _, err := range errs {
 		if err != nil {

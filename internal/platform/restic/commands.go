@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,9 @@ import (
 // listTimeout bounds Snapshots, with which every use of a repository begins. From version 0.17 on, restic retries for 15
 // minutes, also with wrong credentials.
 const listTimeout = 80 * time.Second
+
+// idLength is that of a snapshot's ID in hexadecimal.
+const idLength = 64
 
 // Snapshots returns all snapshots, oldest first. The error is of kind NotFound if the repository does not exist.
 func (r *Repository) Snapshots(ctx context.Context) ([]backups.Snapshot, error) {
@@ -37,25 +41,12 @@ func (r *Repository) Snapshots(ctx context.Context) ([]backups.Snapshot, error) 
 	return list, nil
 }
 
-// Create creates the repository, and its bucket, unless it exists. Unlike Prepare, it does not look first: newer versions
-// of restic wait for a missing bucket.
-func (r *Repository) Create(ctx context.Context) error {
-	_, err := r.output(ctx, "init")
-	if err != nil && (strings.Contains(err.Error(), "already exists") || strings.Contains(err.Error(), "already initialized")) {
-		return nil
-	}
-	return err
-}
-
-// Prepare creates the repository if it does not exist, or else removes the locks of runs that have died. It returns the
-// snapshots.
+// Prepare creates the repository if it does not exist, and returns the snapshots.
 func (r *Repository) Prepare(ctx context.Context) ([]backups.Snapshot, error) {
 	list, err := r.Snapshots(ctx)
-	switch {
-	case model.KindOf(err) == model.NotFound:
-		_, err = r.output(ctx, "init")
-	case err == nil:
-		_, err = r.output(ctx, "unlock")
+	if model.KindOf(err) == model.NotFound {
+		err = r.run(ctx, command{args: []string{"init"}})
+		r.isUnlocked.Store(err == nil)
 	}
 	return list, err
 }
@@ -68,7 +59,10 @@ type Source struct {
 	Exclude []string
 	// Parent is the ID of a snapshot. Files whose inodes and times are as in it are not read.
 	Parent string
+	// Time is that of the snapshot; zero for now.
+	Time time.Time
 
+	// Stream is closed if the backup is interrupted, provided that it is an [io.Closer].
 	Stream io.Reader
 	Name   string
 }
@@ -82,7 +76,7 @@ type Stored struct {
 }
 
 // Backup stores a snapshot, and describes it. It does so too with an error that wraps ErrIncomplete.
-func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (_ Stored, err error) {
+func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (Stored, error) {
 	for _, path := range from.Paths { // restic skips a missing path, and may still exit with 0
 		if _, err := os.Lstat(filepath.Join(from.Dir, path)); err != nil {
 			return Stored{}, err
@@ -104,17 +98,41 @@ func (r *Repository) Backup(ctx context.Context, from Source, tags []string) (_ 
 		args = append(args, "--no-scan")
 	}
 	var out bytes.Buffer
-	err = r.run(ctx, command{args: slices.Concat(args, []string{"--"}, from.Paths), dir: from.Dir, stdin: from.Stream, stdout: &out})
+	c := command{dir: from.Dir, stdin: from.Stream, stdout: &out}
+	if !from.Time.IsZero() {
+		args, c.env = append(args, "--time", from.Time.UTC().Format(time.DateTime+".000000000")), []string{"TZ=UTC"}
+	}
+	c.args = slices.Concat(args, []string{"--"}, from.Paths)
+	err := r.run(ctx, c)
 	if err != nil && !errors.Is(err, ErrIncomplete) {
 		return Stored{}, err
 	}
-	for line := range bytes.Lines(out.Bytes()) {
+	stored, unreported := summaryIn(out.Bytes())
+	return stored, errors.Join(err, unreported)
+}
+
+// summaryIn finds the new snapshot in the output of restic backup.
+func summaryIn(out []byte) (Stored, error) {
+	for line := range bytes.Lines(out) {
 		var summary Stored
 		if json.Unmarshal(line, &summary) == nil && summary.ID != "" {
-			return summary, err
+			return summary, nil
 		}
 	}
-	return Stored{}, errors.Join(err, errors.New("restic backup has not reported a snapshot"))
+	return Stored{}, errors.New("restic backup has not reported a snapshot")
+}
+
+// FullID returns the ID of a snapshot that Backup has stored, or "" if only Snapshots can tell. Older versions report
+// a prefix, but all keep the snapshot in their cache under its ID.
+func (r *Repository) FullID(s Stored) string {
+	if len(s.ID) == idLength {
+		return s.ID
+	}
+	found, _ := fs.Glob(os.DirFS(r.work), "cache/*/snapshots/*/"+s.ID+"*") // the prefix is hexadecimal
+	if len(found) != 1 || len(filepath.Base(found[0])) != idLength {
+		return ""
+	}
+	return filepath.Base(found[0])
 }
 
 // Retag replaces the tags of a snapshot, which gives it a new ID.
@@ -142,7 +160,7 @@ func (r *Repository) Forget(ctx context.Context, ids []string) error {
 // Free is Delete for a target that may be full, and also removes the data that failed backups have left. It first deletes
 // whole files, which makes room for repacking the others.
 func (r *Repository) Free(ctx context.Context, ids []string) error {
-	if err := r.run(ctx, command{args: []string{"unlock"}}); err != nil { // a backup that has filled the target may have left its lock
+	if err := r.unlock(ctx); err != nil { // a backup that has filled the target may have left its lock
 		return err
 	}
 	if err := r.Forget(ctx, ids); err != nil {
@@ -152,18 +170,6 @@ func (r *Repository) Free(ctx context.Context, ids []string) error {
 		return err
 	}
 	return r.run(ctx, command{args: []string{"prune", "--quiet"}})
-}
-
-// Restore writes a snapshot, or only the given paths of it, into an empty directory, and verifies what it has written.
-func (r *Repository) Restore(ctx context.Context, id, dir string, only ...string) error {
-	args := []string{"restore", "--no-lock", "--verify", "--quiet", "--target", dir}
-	if r.minor >= sparseMinor {
-		args = append(args, "--sparse")
-	}
-	for _, path := range only {
-		args = append(args, "--include", path)
-	}
-	return r.run(ctx, command{args: append(args, "--", id)})
 }
 
 // Dump writes one file of a snapshot.

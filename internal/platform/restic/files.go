@@ -1,7 +1,6 @@
 package restic
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -25,27 +24,13 @@ func (r *Repository) Files(ctx context.Context, id string, recursive bool, paths
 	if recursive {
 		args = append(args, "--recursive")
 	}
-	return r.run(ctx, command{args: slices.Concat(args, []string{"--", id}, paths), stdout: &fileLines{visit: visit}})
-}
-
-// fileLines decodes the output of restic ls.
-type fileLines struct {
-	visit func(File)
-	rest  []byte
-}
-
-func (l *fileLines) Write(p []byte) (int, error) {
-	l.rest = append(l.rest, p...)
-	for {
-		line, rest, found := bytes.Cut(l.rest, []byte("\n"))
-		if !found {
-			return len(p), nil
-		}
+	decode := func(line []byte) {
 		var f File
-		if l.rest = rest; json.Unmarshal(line, &f) == nil && f.Path != "" { // the first line describes the snapshot
-			l.visit(f)
+		if json.Unmarshal(line, &f) == nil && f.Path != "" { // the first line describes the snapshot
+			visit(f)
 		}
 	}
+	return r.run(ctx, command{args: slices.Concat(args, []string{"--", id}, paths), stdout: &lines{visit: decode}})
 }
 
 // Read reads and verifies all data below an absolute path of a snapshot, and stores none of it.

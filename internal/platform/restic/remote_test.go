@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func need(t *testing.T, programs ...string) {
@@ -130,4 +131,19 @@ func TestSFTP(t *testing.T) {
 	wantKind(t, err, model.Internal, "Host key verification failed")
 	_, err = remote(t, location, keys["host"]+keys["host.pub"]).Snapshots(t.Context())
 	wantKind(t, err, model.Internal, "Permission denied")
+}
+
+func TestProbeRefusesAnAppendOnlyServer(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	need(t, "rclone")
+	const secret = "RESTIC_REST_USERNAME=anna\nRESTIC_REST_PASSWORD=hidden"
+	r := remote(t, "rest:"+serveREST(t, t.TempDir()), secret)
+	must(t, r.Probe(t.Context()))
+	if list, err := r.Snapshots(t.Context()); err != nil || len(list) > 0 {
+		t.Errorf("the probe has left %v, %v", list, err)
+	}
+	err := remote(t, "rest:"+serveREST(t, "--append-only", t.TempDir()), secret).Probe(t.Context())
+	wantKind(t, err, model.Precondition, "refuses to delete")
+	t.Log(err)
 }

@@ -4,27 +4,19 @@ package restic
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
-	"slices"
 	"strconv"
-	"strings"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/oom"
 )
 
 const (
@@ -35,12 +27,15 @@ const (
 	noScanMinor = 15
 	// repairMinor is the first version that removes damaged pack files.
 	repairMinor = 17
+	// xattrFilterMinor is the first version that can leave an extended attribute alone when it restores.
+	xattrFilterMinor = 18
 	// stopGrace is how long restic may take to remove its locks after an interrupt.
 	stopGrace = 10 * time.Second
 	// exitIncomplete is restic's exit code for a snapshot that lacks files it could not read.
 	exitIncomplete = 3
 	// Version 0.17 added these. Earlier ones are recognized by their messages.
 	exitNoRepository  = 10
+	exitLocked        = 11
 	exitWrongPassword = 12
 )
 
@@ -66,11 +61,16 @@ func Version(ctx context.Context) (minor int, _ error) {
 
 // Repository is one repository, which need not exist yet.
 type Repository struct {
+	// StallTimeout is how long a command may run without progress.
+	StallTimeout time.Duration
+
 	spec  *skepv1.BackupRepository
 	work  string
 	minor int
 	// options precede the arguments of every command.
 	options []string
+	// isUnlocked is set once the repository is known to have no locks of runs that have died.
+	isUnlocked atomic.Bool
 }
 
 // Open returns a repository. work is an empty directory for the cache and temporary files, which the caller removes.
@@ -89,68 +89,12 @@ func Open(ctx context.Context, spec *skepv1.BackupRepository, work string) (*Rep
 			return nil, model.Errorf(model.Precondition, "the backup target is not mounted at %s: %w", dir, err)
 		}
 	}
-	r := &Repository{spec: spec, work: work, minor: minor}
+	r := &Repository{StallTimeout: stallTimeout, spec: spec, work: work, minor: minor}
 	if backups.BackendOf(spec.GetLocation()) == backups.SFTP {
 		err = r.configureSSH()
 	}
 	return r, err
 }
-
-// command is one run of restic.
-type command struct {
-	args   []string
-	dir    string
-	stdin  io.Reader
-	stdout io.Writer
-	// stderr, if set, gets a copy of the messages.
-	stderr io.Writer
-}
-
-func (r *Repository) run(ctx context.Context, c command) error {
-	cmd := exec.CommandContext(ctx, "restic", slices.Concat(r.options, c.args)...)
-	var stderr tail
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = c.dir, c.stdin, c.stdout, &stderr, r.environment()
-	if c.stderr != nil {
-		cmd.Stderr = io.MultiWriter(&stderr, c.stderr)
-	}
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, stopGrace
-	// The signal is sent when the thread ends, so that must not happen before the daemon does.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	watch := oom.NewWatch()
-	err := cmd.Start()
-	if err == nil {
-		_ = oom.SetScore(cmd.Process.Pid, oom.First) // in place of the daemon's, which is below that of tasks; it may have ended
-		err = cmd.Wait()
-	}
-	exit, _ := errors.AsType[*exec.ExitError](err)
-	_, _ = stderr.Write(r.sshMessages()) // it never fails
-	stderr = r.redacted(stderr)
-	switch text := stderr.String(); {
-	case err == nil && strings.Contains(text, "could not load snapshots"): // restic then lists none, and exits with 0
-		return fmt.Errorf("restic %s: %s", c.args[0], text)
-	case err == nil:
-		return nil
-	case ctx.Err() != nil:
-		return fmt.Errorf("restic %s: %w%s", c.args[0], context.Cause(ctx), strings.TrimSuffix(": "+text, ": "))
-	case watch.Killed(cmd.ProcessState):
-		return fmt.Errorf("restic %s was killed: out of memory on the node. Free some memory, and try again", c.args[0])
-	case exit == nil:
-		return fmt.Errorf("restic %s: %w", c.args[0], err)
-	case exit.ExitCode() == exitIncomplete && c.args[0] == "backup":
-		return fmt.Errorf("%w: %s", ErrIncomplete, text)
-	case exit.ExitCode() == exitWrongPassword || strings.Contains(text, "wrong password"):
-		return model.Errorf(model.Denied, "the repository %s was made with another recovery key", r.location())
-	case exit.ExitCode() == exitNoRepository || missing.MatchString(text):
-		return model.Errorf(model.NotFound, "there is no repository at %s", r.location())
-	default:
-		return fmt.Errorf("restic %s: %w: %s", c.args[0], err, text)
-	}
-}
-
-// missing matches how restic reports that a repository does not exist.
-var missing = regexp.MustCompile(`unable to open config file.*(no such file|(specified (key|bucket)|file|<config/\w*>) does not exist)`)
 
 func (r *Repository) location() string {
 	return backups.RepositoryAt(r.spec.GetLocation(), r.spec.GetPath())
@@ -176,57 +120,4 @@ func (r *Repository) output(ctx context.Context, args ...string) ([]byte, error)
 	var out bytes.Buffer
 	err := r.run(ctx, command{args: args, stdout: &out})
 	return out.Bytes(), err
-}
-
-// Of restic's error output, the last maxTail bytes are kept, and the last maxText bytes of their messages are reported.
-const (
-	maxTail = 8 << 10
-	maxText = 500
-)
-
-// tail keeps the last bytes that are written to it.
-type tail []byte
-
-func (t *tail) Write(p []byte) (int, error) {
-	*t = append(*t, p[max(0, len(p)-maxTail):]...)
-	*t = (*t)[max(0, len(*t)-maxTail):]
-	return len(p), nil
-}
-
-// stackFrame matches the lines of the stack trace that some versions print after an error.
-var stackFrame = regexp.MustCompile(`^(\t\S+\.(go|s):\d+|(main|runtime|[a-z.]+\.[a-z]+/\S+)\.\S+)\s*$`)
-
-// String returns the messages on one line. With --json, restic writes some of them as objects.
-func (t *tail) String() string {
-	var words []string
-	for line := range strings.Lines(string(*t)) {
-		if stackFrame.MatchString(line) {
-			continue
-		}
-		var m struct {
-			Message string `json:"message"`
-			Item    string `json:"item"`
-			Error   struct {
-				Message string `json:"message"`
-			} `json:"error"`
-		}
-		if json.Unmarshal([]byte(line), &m) == nil {
-			line = cmp.Or(m.Message, m.Error.Message, "cannot read "+m.Item) + ";"
-		}
-		words = append(words, strings.Fields(line)...)
-	}
-	text := strings.TrimSuffix(strings.Join(words, " "), ";")
-	return strings.ToValidUTF8(lastWords(text), "")
-}
-
-// lastWords shortens a text to about maxText bytes by omitting its beginning, at the end of a word if possible.
-func lastWords(text string) string {
-	if len(text) <= maxText {
-		return text
-	}
-	end := text[len(text)-maxText:]
-	if _, whole, found := strings.Cut(end, " "); found {
-		end = whole
-	}
-	return "... " + end
 }

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -81,7 +81,7 @@ func TestOpenErrors(t *testing.T) {
 	_, err := open(t, t.TempDir(), "volumes/db.1", "hidden")
 	wantKind(t, err, model.Precondition, "is not mounted")
 	marker := created(t)
-	must(t, marker.Create(t.Context())) // it exists
+	must(t, marker.Probe(t.Context())) // it exists
 	location := marker.spec.GetLocation()
 	for path, want := range map[string]struct {
 		kind model.Kind
@@ -132,31 +132,31 @@ func TestUnreadableFileIsIncomplete(t *testing.T) {
 	}
 }
 
-func TestRetention(t *testing.T) {
+// TestDeleteRemovesDeadLocks kills a backup, whose lock would keep the next deletion from starting.
+func TestDeleteRemovesDeadLocks(t *testing.T) {
 	slow.Skip(t)
 	t.Parallel()
 	r, ctx := created(t), t.Context()
-	for _, snapshot := range [][2]string{
-		{"2020-01-01", "other"}, {"2020-01-10", "skep"}, {"2020-01-20", "skep"}, {"2020-02-03", "skep"}, {"2020-02-05", "skep"}, {"2020-02-05", "skep"},
-	} {
-		must(t, r.run(ctx, command{
-			args: []string{"backup", "--stdin", "--time", snapshot[0] + " 12:00:00", "--tag", snapshot[1]}, stdin: strings.NewReader(snapshot[0]),
-		}))
+	var ids []string
+	for _, text := range []string{"expired", "kept"} {
+		stored, err := r.Backup(ctx, Source{Stream: strings.NewReader(text), Name: "dump"}, []string{"a"})
+		must(t, err)
+		ids = append(ids, r.FullID(stored))
 	}
-	expired, err := r.Expired(ctx, "skep", map[string]int{"daily": 2, "monthly": 2})
-	must(t, err)
-	must(t, r.Delete(ctx, expired))
+	killed := exec.CommandContext(ctx, "restic", "backup", "--stdin")
+	killed.Env = r.environment()
+	in, err := killed.StdinPipe()
+	must(t, errors.Join(err, killed.Start()))
+	_, err = in.Write(make([]byte, 1<<20)) // restic reads only once it has its lock
+	must(t, errors.Join(err, killed.Process.Kill()))
+	_ = killed.Wait()
+	must(t, r.Delete(ctx, ids[:1]))
 	list, err := r.Snapshots(ctx)
-	must(t, err)
-	var days []string
-	for _, s := range list {
-		days = append(days, s.Time.Format("01-02"))
-	}
-	if want := []string{"01-01", "01-20", "02-03", "02-05", "02-05"}; !slices.Equal(days, want) {
-		t.Fatalf("kept %s, want %s", days, want)
+	if must(t, err); len(list) != 1 || list[0].ID != ids[1] {
+		t.Fatalf("kept %v, want %s", list, ids[1])
 	}
 	var out bytes.Buffer
-	if err := r.Dump(ctx, list[1].ID, "/stdin", &out); err != nil || out.String() != "2020-01-20" {
+	if err := r.Dump(ctx, ids[1], "/dump", &out); err != nil || out.String() != "kept" {
 		t.Errorf("after pruning, a snapshot has %q, %v", &out, err)
 	}
 }

@@ -64,7 +64,7 @@ func (s *Sender) Capture(ctx context.Context, dir string, reserve uint64) error 
 // walkChanged is a walkFunc for a tree without writers. It leaves out the entries that sendFile would skip, which is
 // several times faster than opening each. It visits all files with several names, because any name may be the first now.
 func (s *Sender) walkChanged(ctx context.Context, dir string, visit func(*file) error) error {
-	changed, err := findChanges(ctx, dir, math.MaxInt, func(path string, stat *unix.Stat_t) bool {
+	changed, err := findChanges(ctx, Tree{Root: dir}, math.MaxInt, func(path string, stat *unix.Stat_t) bool {
 		e, hasLinks := s.index[path], stat.Mode&unix.S_IFMT != unix.S_IFDIR && stat.Nlink > 1
 		if e == nil || hasLinks || e.stamp != stampOf(stat) {
 			return false

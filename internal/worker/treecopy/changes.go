@@ -27,6 +27,7 @@ var errChanged = errors.New("too many files have changed")
 // scan finds the entries of a tree that have changed. It needs one system call for each file.
 type scan struct {
 	unchanged func(path string, stat *unix.Stat_t) bool
+	except    []string
 	limit     int
 	slots     chan struct{} // has an element for each extra goroutine
 
@@ -35,20 +36,49 @@ type scan struct {
 }
 
 // changes is findChanges for the entries that may have changed since the checkpoint.
-func (c Checkpoint) changes(ctx context.Context, root string, limit int) (map[string]bool, error) {
-	return findChanges(ctx, root, limit, func(_ string, stat *unix.Stat_t) bool { return c.predates(stat) })
+func (c Checkpoint) changes(ctx context.Context, tree Tree, limit int) (map[string]bool, error) {
+	return findChanges(ctx, tree, limit, func(_ string, stat *unix.Stat_t) bool { return c.predates(stat) })
+}
+
+// Measure returns the size of an image of the trees as they are now. It fails if more than limit entries of a tree have
+// changed since the checkpoint.
+func (c Checkpoint) Measure(ctx context.Context, limit int, trees []Tree) (size Size, _ error) {
+	for _, tree := range trees {
+		var mu sync.Mutex
+		entries := map[string]int{} // by directory
+		changed, err := findChanges(ctx, tree, limit, func(at string, stat *unix.Stat_t) bool {
+			isUnchanged := c.predates(stat)
+			mu.Lock()
+			defer mu.Unlock()
+			entries[path.Dir(at)]++
+			if !isUnchanged && stat.Mode&unix.S_IFMT == unix.S_IFREG {
+				size.Bytes += stat.Size
+			}
+			return isUnchanged
+		})
+		if err != nil {
+			return size, err
+		}
+		for dir := range changed {
+			size.Entries += entries[dir]
+		}
+	}
+	return size, nil
 }
 
 // findChanges returns the paths of the entries of a tree that unchanged rejects or that vanish, and of their ancestors.
-// The root, which may be a file, is ".". It fails with errChanged if there are more than limit. unchanged is called
-// concurrently, once for each entry.
-func findChanges(ctx context.Context, root string, limit int, unchanged func(string, *unix.Stat_t) bool) (map[string]bool, error) {
-	s := &scan{unchanged: unchanged, limit: limit, slots: make(chan struct{}, scanners-1), changed: map[string]bool{}}
-	return s.changed, s.entry(ctx, unix.AT_FDCWD, root, ".", 0)
+// The root is ".". It fails with errChanged if there are more than limit. unchanged is called concurrently, once for each
+// entry.
+func findChanges(ctx context.Context, tree Tree, limit int, unchanged func(string, *unix.Stat_t) bool) (map[string]bool, error) {
+	s := &scan{unchanged: unchanged, except: tree.Except, limit: limit, slots: make(chan struct{}, scanners-1), changed: map[string]bool{}}
+	return s.changed, s.entry(ctx, unix.AT_FDCWD, tree.Root, ".", 0)
 }
 
 // entry examines the entry of a directory that has the path at, and what is below it.
 func (s *scan) entry(ctx context.Context, parent int, name, at string, depth int) error {
+	if slices.Contains(s.except, at) {
+		return nil
+	}
 	var stat unix.Stat_t
 	if err := unix.Fstatat(parent, name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return fmt.Errorf("examine %q: %w", name, err)

@@ -25,6 +25,8 @@ const SettleTime = 2 * timeResolution
 //
 // A write through mmap sets the time only if its page was clean, and so does a write within the resolution of the time.
 // A checkpoint cleans all pages. A file that has not changed since then gets a new time with its next write.
+//
+// Every file has changed since the zero Checkpoint.
 type Checkpoint struct {
 	at time.Time
 	// unreliable is set for a file system that has no clean pages.
@@ -91,6 +93,12 @@ func (c Checkpoint) Time() time.Time { return c.at }
 // CheckpointAt stands for a checkpoint that was made at an earlier time.
 func (c Checkpoint) CheckpointAt(at time.Time) Checkpoint {
 	c.at = at.Round(0)
+	return c
+}
+
+// Earlier returns a checkpoint since which also those files count as changed that did so within d before c.
+func (c Checkpoint) Earlier(d time.Duration) Checkpoint {
+	c.at = c.at.Add(-d)
 	return c
 }
 

@@ -20,6 +20,45 @@ func disk(t *testing.T, at string) {
 	t.Cleanup(func() { must(t, unix.Unmount(at, unix.MNT_DETACH)) })
 }
 
+func noStaging() error { return nil }
+
+func newImage(t *testing.T, since treecopy.Checkpoint, in string, tree treecopy.Tree) *treecopy.Image {
+	t.Helper()
+	image, err := since.NewImage(in, treecopy.Size{Entries: 100, Bytes: 1 << 20}, []treecopy.Tree{tree})
+	must(t, err)
+	return image
+}
+
+func capture(t *testing.T, since treecopy.Checkpoint, in string, tree treecopy.Tree) *treecopy.Image {
+	t.Helper()
+	image := newImage(t, since, in, tree)
+	must(t, image.Capture(t.Context()))
+	return image
+}
+
+// TestPreparedImage changes files between their first copy and the image. One keeps its size and modification time.
+func TestPreparedImage(t *testing.T) {
+	slow.Skip(t)
+	need(t, "mkfs.ext4")
+	t.Parallel()
+	root, in, want, seen := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
+	disk(t, root)
+	dir := filepath.Join(root, "data")
+	shell(t, root, "mkdir data; cd data; for f in quiet written gone moved; do echo $f >$f; done; ln quiet hard; touch -d 2001-01-01 written")
+	time.Sleep(treecopy.SettleTime + 50*time.Millisecond)
+	shell(t, dir, "echo 1 >busy")
+	image := newImage(t, treecopy.Checkpoint{}, in, treecopy.Tree{Root: dir})
+	_, err := image.Prepare(t.Context())
+	must(t, err)
+	shell(t, in, "grep -q quiet *")
+	shell(t, dir, "echo 2 >busy; echo WRITTEN 1<>written; touch -d 2001-01-01 written; rm gone; mv moved there")
+	shell(t, dir, "rsync -aHAX --modify-window=-1 ./ "+want)
+	must(t, image.Capture(t.Context()))
+	shell(t, dir, "for f in *; do echo later >>$f; done")
+	must(t, image.Read(t.Context(), noStaging, func() { shell(t, "/", "rsync -aHAX --modify-window=-1 "+dir+"/ "+seen) }))
+	same(t, want, seen)
+}
+
 func TestImage(t *testing.T) {
 	slow.Skip(t)
 	need(t, "mkfs.ext4", "setfattr")
@@ -47,16 +86,14 @@ func TestImage(t *testing.T) {
 		dir, want, in := filepath.Join(root, name), t.TempDir(), t.TempDir()
 		checkpoint, err := treecopy.NewCheckpoint(dir)
 		must(t, err)
-		image, err := checkpoint.Capture(t.Context(), in, dir)
-		if must(t, err); !image.Unchanged() {
+		if !capture(t, checkpoint, t.TempDir(), treecopy.Tree{Root: dir}).Unchanged() {
 			t.Fatal("an unchanged tree has changes")
 		}
 		shell(t, dir, "echo 2 >>db/log; echo 1 >db/new; chmod 4710 db/new; ln db/new hard; rmdir gone; rsync -aHAX --modify-window=-1 ./ "+want)
-		image, err = checkpoint.Capture(t.Context(), in, dir)
-		must(t, err)
+		image := capture(t, checkpoint, in, treecopy.Tree{Root: dir})
 		shell(t, dir, tt.script)
 		seen := t.TempDir()
-		err = image.Read(t.Context(), func() { shell(t, "/", "rsync -aHAX --modify-window=-1 "+dir+"/ "+seen) })
+		err = image.Read(t.Context(), noStaging, func() { shell(t, "/", "rsync -aHAX --modify-window=-1 "+dir+"/ "+seen) })
 		if (err == nil) != tt.valid {
 			t.Errorf("%s: %v", name, err)
 		} else if tt.valid {

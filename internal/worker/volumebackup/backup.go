@@ -45,6 +45,8 @@ type backup struct {
 	// snapshot, size and files describe the last pass.
 	snapshot    string
 	size, files uint64
+	// parentCheckpoint is that of the first pass's parent; zero if it has none.
+	parentCheckpoint treecopy.Checkpoint
 	// fresh is set if no earlier snapshot may be a parent.
 	fresh bool
 	// heir is set if the snapshots without backups.SwarmTag belong to this swarm.
@@ -53,7 +55,8 @@ type backup struct {
 	paused time.Duration
 }
 
-// Backup makes a backup and deletes those that have expired. The reply has the new backup, unless every place is left out.
+// Backup makes a backup and deletes those that have expired. The reply has the new backup, unless every place is left out,
+// or the pause has failed.
 func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Holder) (*skepv1.VolumeReply, error) {
 	config, err := backups.ParseConfig(order.GetLabels())
 	if err != nil {
@@ -81,35 +84,65 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 		}
 	}
 	earlier = b.dropIncomplete(ctx, earlier)
-	if config.Mode == backups.Dump {
-		err = b.withHooks(ctx, b.dump)
-	} else {
-		err = b.copyFiles(ctx, earlier)
-	}
-	if err == nil {
-		err = b.findVolumes(ctx)
-	}
-	if err != nil {
+	all, err := b.makeBackup(ctx, earlier)
+	if _, isPause := errors.AsType[pauseError](err); isPause {
+		return &skepv1.VolumeReply{PauseFailure: err.Error(), Repaired: order.GetRepair(), Places: reports}, nil
+	} else if err != nil {
 		return nil, err
 	}
-	sizes, err := b.sizeTags(ctx)
-	if err != nil {
-		return nil, err
-	}
-	b.tags = slices.Concat(b.tags, sizes, []string{backups.CompleteTag, backups.BytesTag + "=" + strconv.FormatUint(b.size, 10)})
-	if order.GetAcceptSize() {
-		b.tags = append(b.tags, backups.AcceptedTag)
-	}
-	if err := c.repo.Retag(ctx, b.snapshot, b.tags); err != nil {
-		return nil, err
-	}
-	reply, err := b.prune(ctx, earlier)
+	reply, err := b.prune(ctx, earlier, all)
 	if err != nil {
 		return nil, err
 	}
 	reply.PausedMillis, reply.Repaired, reply.Places = uint64(b.paused.Milliseconds()), order.GetRepair(), reports
 	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s backups.Snapshot) bool { return s.ID == order.GetLast() })
 	return reply, nil
+}
+
+// makeBackup stores a snapshot with the tags of a backup, and returns all snapshots.
+func (b *backup) makeBackup(ctx context.Context, earlier []backups.Snapshot) (all []backups.Snapshot, err error) {
+	if b.config.Mode == backups.Dump {
+		err = b.withHooks(ctx, b.dump)
+	} else {
+		b.tagPlaces()
+		if all, err = b.storeSmall(ctx, earlier); !errors.Is(err, errNoImage) {
+			return all, err
+		}
+		err = b.copyFiles(ctx, earlier)
+	}
+	if err != nil {
+		return nil, err
+	}
+	tags, err := b.finalTags(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.repo.Retag(ctx, b.snapshot, tags); err != nil {
+		return nil, err
+	}
+	return b.repo.Snapshots(ctx)
+}
+
+func (b *backup) tagPlaces() {
+	for _, v := range b.order.GetVolumes() {
+		b.tags = append(b.tags, backups.VolumeTag+"="+v.GetName())
+	}
+	for _, p := range b.directories {
+		b.tags = append(b.tags, backups.DirectoryTag+"="+url.PathEscape(p.order.GetName()))
+	}
+}
+
+// finalTags returns the tags that make a backup of what was read. It fails if a volume was replaced meanwhile.
+func (b *backup) finalTags(ctx context.Context) ([]string, error) {
+	if err := b.findVolumes(ctx); err != nil {
+		return nil, err
+	}
+	sizes, err := b.sizeTags(ctx)
+	tags := slices.Concat(b.tags, sizes, []string{backups.CompleteTag, backups.BytesTag + "=" + strconv.FormatUint(b.size, 10)})
+	if b.order.GetAcceptSize() {
+		tags = append(tags, backups.AcceptedTag)
+	}
+	return tags, err
 }
 
 // findVolumes checks that the volumes are the recorded ones.
@@ -159,32 +192,24 @@ func (b *backup) copyFiles(ctx context.Context, earlier []backups.Snapshot) erro
 		return err
 	}
 	b.tags = append(b.tags, checkpointTag+"="+strconv.FormatInt(checkpoint.Time().Unix(), 10))
-	for _, v := range b.order.GetVolumes() {
-		b.tags = append(b.tags, backups.VolumeTag+"="+v.GetName())
-	}
-	for _, p := range b.directories {
-		b.tags = append(b.tags, backups.DirectoryTag+"="+url.PathEscape(p.order.GetName()))
-	}
 	began := time.Now()
 	err = b.pass(ctx)
 	if err != nil && (b.snapshot == "" || !errors.Is(err, restic.ErrIncomplete)) { // files in use may vanish
 		return err
 	}
-	first := firstPass{checkpoint: checkpoint, files: b.files, took: time.Since(began), complete: err == nil}
+	if b.config.Mode == backups.Pause {
+		return b.whilePaused(ctx, firstPass{checkpoint: checkpoint, files: b.files, took: time.Since(began), complete: err == nil})
+	}
 	if _, err := b.touch(ctx, checkpoint); err != nil {
 		return err
 	}
 	return b.withHooks(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeoutCause(ctx, holdLimit, fmt.Errorf("the changed files were not stored within %s", holdLimit))
 		defer cancel()
-		switch b.config.Mode {
-		case backups.Stop:
+		if b.config.Mode == backups.Stop {
 			return b.whileStopped(ctx)
-		case backups.Hooks:
-			return b.pass(ctx)
-		default:
-			return b.whilePaused(ctx, first)
 		}
+		return b.pass(ctx)
 	})
 }
 
@@ -201,8 +226,8 @@ func (b *backup) checkpoint(ctx context.Context, earlier []backups.Snapshot) (tr
 		if err != nil || seconds > now.Time().Unix() || b.fresh || unsynced || !b.owns(parent) {
 			continue
 		}
-		b.source.Parent = parent.ID
-		touched, err := b.touch(ctx, now.CheckpointAt(time.Unix(seconds, 0)))
+		b.source.Parent, b.parentCheckpoint = parent.ID, now.CheckpointAt(time.Unix(seconds, 0))
+		touched, err := b.touch(ctx, b.parentCheckpoint)
 		if err != nil || !touched {
 			return now, err
 		}
@@ -261,17 +286,32 @@ func (b *backup) dump(ctx context.Context) error {
 		_ = in.Close() // it never fails
 	}()
 	stream := bufio.NewReader(out)
-	if _, err := stream.Peek(1); err != nil {
+	silence := time.AfterFunc(b.repo.StallTimeout, func() { _ = out.Close() }) // it never fails
+	_, err = stream.Peek(1)
+	if !silence.Stop() {
+		cancel()
+		<-done // it fails because of that
+		return fmt.Errorf("the dump command has printed nothing for %s: check whether it waits for a lock or for input", b.repo.StallTimeout)
+	}
+	if err != nil {
 		return cmp.Or(<-done, errors.New("the dump command printed nothing: it must write the dump to its standard output"))
 	}
-	b.source = restic.Source{Stream: stream, Name: dumpFile}
+	b.source = restic.Source{Name: dumpFile, Stream: struct {
+		io.Reader
+		io.Closer
+	}{stream, out}}
 	stored := b.store(ctx)
+	if stored != nil {
+		cancel()
+		_, _ = out.Close(), <-done // the command fails because of that
+		return stored
+	}
 	select {
 	case err = <-done:
 	default: // restic has ended early
 		cancel()
 		_, _ = out.Close(), <-done // the command fails because of that
-		return cmp.Or(stored, errors.New("restic has not read the whole dump"))
+		return errors.New("restic has not read the whole dump")
 	}
-	return cmp.Or(err, stored)
+	return err
 }

@@ -29,6 +29,9 @@ func must(tb testing.TB, err error) {
 	}
 }
 
+// manyFiles is more than an image can have in one directory.
+const manyFiles = 10_001
+
 // engine has the volume data, and one container that writes to it just before and after each pause.
 type engine struct {
 	Engine
@@ -81,7 +84,7 @@ func newCall(tb testing.TB, files int) (*Call, *engine) {
 	if _, err := restic.Version(tb.Context()); err != nil || os.Geteuid() != 0 {
 		tb.Skip("needs restic and root")
 	}
-	e := &engine{dir: tb.TempDir()}
+	e := &engine{dir: tb.TempDir(), before: func(int) {}, after: func(int) {}}
 	for i := range files {
 		dir := fmt.Sprintf("photos/%d/%d", i/2000, i/20)
 		if i%20 == 0 {
@@ -93,6 +96,16 @@ func newCall(tb testing.TB, files int) (*Call, *engine) {
 	c := &Call{Engine: e, Pauses: new(keyed.Locks)}
 	must(tb, c.Open(tb.Context(), &skepv1.BackupRepository{Location: e.dir, Path: backups.MarkerPath, Password: "hidden"}))
 	return c, e
+}
+
+// needImages skips a test on a file system whose change times prove nothing.
+func needImages(t *testing.T, e *engine) {
+	t.Helper()
+	checkpoint, err := treecopy.NewCheckpoint(e.dir)
+	must(t, err)
+	if _, err := checkpoint.NewImage(t.TempDir(), treecopy.Size{}, nil); err != nil {
+		t.Skip(err)
+	}
 }
 
 func backUp(tb testing.TB, c *Call) *skepv1.VolumeReply {
@@ -109,11 +122,7 @@ func TestManyFiles(t *testing.T) {
 	slow.Skip(t)
 	t.Parallel()
 	c, e := newCall(t, manyFiles)
-	if checkpoint, err := treecopy.NewCheckpoint(e.dir); err != nil {
-		t.Fatal(err)
-	} else if _, err := checkpoint.Capture(t.Context(), t.TempDir()); err != nil {
-		t.Skip(err)
-	}
+	needImages(t, e)
 	e.before = func(pause int) { e.write(t, "log", pause) }
 	e.after = func(pause int) {
 		e.write(t, "log", -pause)
@@ -133,8 +142,8 @@ func TestManyFiles(t *testing.T) {
 }
 
 func TestOwnership(t *testing.T) {
-	untagged := backups.Snapshot{ID: "old", Tags: []string{completeTag}}
-	foreign := backups.Snapshot{ID: "foreign", Tags: []string{completeTag, "swarm=other", heirTag}}
+	untagged := backups.Snapshot{ID: "old", Tags: []string{backups.CompleteTag}}
+	foreign := backups.Snapshot{ID: "foreign", Tags: []string{backups.CompleteTag, "swarm=other", backups.HeirTag}}
 	claim := func(last string, earlier ...backups.Snapshot) *backup {
 		b := &backup{order: &skepv1.BackupOrder{Swarm: "own", Last: last}}
 		b.claim(earlier)
@@ -155,10 +164,10 @@ func TestOrderSurvivesAWrongClock(t *testing.T) {
 	for i, day := range []int{1, 9, 2, 3, 10} {
 		b := &backup{order: &skepv1.BackupOrder{Swarm: "own"}}
 		b.claim(all)
-		all = append(all, backups.Snapshot{ID: strconv.Itoa(i), Time: time.Unix(int64(day)*86400, 0), Tags: append(b.tags, completeTag)})
+		all = append(all, backups.Snapshot{ID: strconv.Itoa(i), Time: time.Unix(int64(day)*86400, 0), Tags: append(b.tags, backups.CompleteTag)})
 		slices.SortFunc(all, func(a, b backups.Snapshot) int { return a.Time.Compare(b.Time) })
 	}
-	for i, b := range backupsOf(all) {
+	for i, b := range backups.In(all) {
 		if b.GetSnapshot() != strconv.Itoa(i) {
 			t.Errorf("backup %s is listed at position %d", b.GetSnapshot(), i)
 		}
@@ -180,7 +189,6 @@ func BenchmarkPause(b *testing.B) {
 // The copies that a restore keeps inside a mounted disk are not the volume's data.
 func TestStashIsLeftOut(t *testing.T) {
 	c, e := newCall(t, 1)
-	e.before, e.after = func(int) {}, func(int) {}
 	must(t, os.Mkdir(filepath.Join(e.dir, "data", "_data", runtime.StashDir), 0o700))
 	e.write(t, filepath.Join(runtime.StashDir, "old"), 1234567)
 	e.write(t, "new", 123)

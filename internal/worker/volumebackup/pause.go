@@ -5,20 +5,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"math"
+	"slices"
 	"time"
 
+	"github.com/docker/go-units"
+	"github.com/moby/moby/api/types/container"
+
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
+// This file decides what happens during a pause, and for how long.
+
+// shortPauses is how many images a backup tries. Each that is outdated costs a pass.
+const shortPauses = 3
+
+// What a pass is assumed to take if nothing has changed.
 const (
-	// manyFiles is the number of files from which restic needs seconds to find those that have changed.
-	manyFiles = 10_000
-	// shortPauses is how often a backup tries a short pause. Each that does not suffice costs a pass.
-	shortPauses = 2
+	passOverhead = 2 * time.Second
+	fileOverhead = 20 * time.Microsecond
 )
+
+// minRead is the least that the first pass counts as having read. The time for less says nothing about its speed.
+const minRead = 16 << 20
+
+// pauseError is the error of a pause that has reached its limit, or that was not begun because it would.
+type pauseError struct {
+	// what has happened, in a sentence without a full stop.
+	what string
+	// isExtensible is set if a label can raise the limit.
+	isExtensible bool
+}
+
+func (e pauseError) Error() string {
+	text := fmt.Sprintf("%s. Back up a database with a dump instead: set the label %s to a command that prints it, "+
+		"and list the path of its files in %s", e.what, volumespec.BackupDumpLabel, backups.ExcludeLabel)
+	if e.isExtensible {
+		text += ". To allow a longer pause, set " + backups.ModeLabel + " to pause"
+	}
+	return text
+}
 
 // firstPass describes the pass that was made while the containers ran.
 type firstPass struct {
@@ -30,62 +60,87 @@ type firstPass struct {
 	complete bool
 }
 
-// pauseLimit bounds a pause, for a target that stops answering. The second pass has less to store than the first.
-func (p firstPass) pauseLimit() time.Duration {
-	return min(time.Minute+3*p.took, holdLimit).Round(time.Second)
+// estimate returns how long a pass takes that reads changed bytes, given those that the first pass has read.
+func (p firstPass) estimate(read, changed int64) time.Duration {
+	overhead := min(p.took, passOverhead+time.Duration(p.files)*fileOverhead)
+	return overhead + time.Duration(min(float64(p.took-overhead)*float64(changed)/float64(max(read, minRead)), math.MaxInt64/8))
 }
 
-// whilePaused stores the volumes as they are during a pause of their containers.
-//
-// With many files, it only captures the changes during the pause, and restic reads that image afterwards. If there are
-// too many changes, or if an image is outdated before restic has read it, restic reads the volumes during a pause.
-func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
-	dirs, isCapturable := b.capturable()
-	for attempt := 0; isCapturable && len(dirs) > 0 && first.files >= manyFiles && attempt < shortPauses; attempt++ {
-		if done, err := b.shortPause(ctx, first, dirs); done || err != nil {
-			return err
-		}
-	}
-	return b.pause(ctx, first.pauseLimit(), b.pass)
-}
-
-// shortPause is one attempt of whilePaused. It reports whether the last snapshot is consistent.
-func (b *backup) shortPause(ctx context.Context, first firstPass, dirs []string) (done bool, _ error) {
-	dir, err := os.MkdirTemp(b.work, "image")
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = os.RemoveAll(dir) }() // Close tries again
-	var image *treecopy.Image
-	if err := b.pause(ctx, first.pauseLimit(), func(ctx context.Context) (err error) {
-		if image, err = first.checkpoint.Capture(ctx, dir, dirs...); err != nil {
-			image = nil
-			return b.pass(ctx)
-		}
-		return nil
-	}); err != nil || image == nil || image.Unchanged() && first.complete {
-		return true, err
-	}
-	before := b.source.Parent
-	var failure error
-	outdated := image.Read(ctx, func() { failure = b.staging(true, func() error { return b.store(ctx) }) })
-	if outdated == nil {
-		return true, failure
-	}
-	b.source.Parent = before // a file may have changed unnoticed after that pass has read it
-	return false, context.Cause(ctx)
-}
-
-// pause calls read while no container writes to the volumes.
-func (b *backup) pause(ctx context.Context, limit time.Duration, read func(context.Context) error) error {
+// pauseLimit bounds a pause whose work is expected to take some time. If the leader has set no limit, it only guards
+// against a target or a disk that stops answering.
+func (b *backup) pauseLimit(expected time.Duration) time.Duration {
 	ordered := time.Duration(b.order.GetPauseLimitMillis()) * time.Millisecond
-	paused, err := b.volumes().Pause(ctx, min(limit, cmp.Or(ordered, limit)), read)
-	if b.paused = max(b.paused, paused); errors.Is(err, quiesce.ErrLimit) && ordered > 0 {
-		return fmt.Errorf("the changed files were not stored within %s of pausing, so the service has resumed: set its label %s to pause, "+
-			"which allows longer, or to hooks or stop. If a dump has the data, list its path in %s",
-			ordered, backups.ModeLabel, backups.ExcludeLabel)
-	} else if errors.Is(err, quiesce.ErrLimit) {
-		return fmt.Errorf("the changed files were not stored within %s of pausing: check the target, or use the mode dump, hooks or stop", limit)
+	return cmp.Or(ordered, min(time.Minute+3*expected, holdLimit).Round(time.Second))
+}
+
+// isModeWritten reports whether a label has chosen the mode, which then runs whatever the estimate.
+func (b *backup) isModeWritten() bool { return b.order.GetLabels()[backups.ModeLabel] != "" }
+
+// whilePaused stores the places as they are during a pause of their containers.
+//
+// It only captures the changes during the pause, and restic reads that image afterwards. If there is no room for one, or
+// if each is outdated before restic has read it, restic reads the places during a pause.
+func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
+	var err error
+	var passes []time.Duration
+	for len(passes) < shortPauses {
+		var took time.Duration
+		if took, err = b.shortPause(ctx, first, len(passes) > 0); !errors.Is(err, errOutdated) {
+			break
+		}
+		passes = append(passes, took)
 	}
-	return err
+	switch {
+	case ctx.Err() != nil || !errors.Is(err, errOutdated) && !errors.Is(err, errNoImage):
+		return err
+	case len(passes) == 0:
+		return b.longPause(ctx, first, 0, err)
+	default:
+		return b.longPause(ctx, first, slices.Min(passes), err)
+	}
+}
+
+// longPause makes a pass during a pause, unless that would exceed its limit. The pass takes no less than atLeast. reason is
+// why there is no image.
+func (b *backup) longPause(ctx context.Context, first firstPass, atLeast time.Duration, reason error) error {
+	read, err := b.measureChanges(ctx, b.parentCheckpoint, math.MaxInt, b.trees(b.directories))
+	if err != nil {
+		return err
+	}
+	changed, err := b.measureChanges(ctx, first.checkpoint, math.MaxInt, b.trees(b.written()))
+	if err != nil {
+		return err
+	}
+	writers, err := b.volumes().Writers(ctx)
+	if err != nil {
+		return err
+	}
+	estimate := max(atLeast, first.estimate(read.Bytes, changed.Bytes))
+	limit := b.pauseLimit(max(estimate, first.took))
+	pauses := slices.ContainsFunc(writers, func(c *container.InspectResponse) bool { return c.State.Running })
+	if pauses && estimate > limit && !b.isModeWritten() {
+		return pauseError{isExtensible: true, what: fmt.Sprintf("the service was not paused to store %s of changed files, because that "+
+			"would take about %s, and the limit is %s (%v)", units.HumanSize(float64(changed.Bytes)), estimate.Round(time.Second), limit, reason)}
+	}
+	if _, err := b.touch(ctx, first.checkpoint); err != nil {
+		return err
+	}
+	return b.withHooks(ctx, func(ctx context.Context) error { return b.pause(ctx, limit, b.pass) })
+}
+
+// pause calls read while no container writes to the places.
+func (b *backup) pause(ctx context.Context, limit time.Duration, read func(context.Context) error) error {
+	var failure error
+	paused, err := b.volumes().Pause(ctx, limit, func(ctx context.Context) error {
+		failure = read(ctx)
+		return failure
+	})
+	if b.paused = max(b.paused, paused); !errors.Is(err, quiesce.ErrLimit) {
+		return err
+	}
+	what := fmt.Sprintf("the changed files were not read within %s of pausing, so the service has resumed", limit)
+	if interrupted, ok := errors.AsType[*restic.InterruptedError](failure); ok && interrupted.Message != "" {
+		what += " (restic reported: " + interrupted.Message + ")"
+	}
+	return pauseError{what: what, isExtensible: b.order.GetPauseLimitMillis() > 0}
 }

@@ -28,6 +28,8 @@ type place struct {
 	// path leads to it without a symbolic link.
 	path   string
 	isFile bool
+	// except are the paths below it that a backup leaves out, relative to it.
+	except []string
 }
 
 // Measure reports on each volume and directory of an order. When ctx ends, the sizes are lower bounds.

@@ -50,8 +50,7 @@ func TestMeasure(t *testing.T) {
 
 func TestDirectoryWithAnotherFileSystem(t *testing.T) {
 	slow.Skip(t)
-	c, e := newCall(t, 1)
-	e.before, e.after = func(int) {}, func(int) {}
+	c, _ := newCall(t, 1)
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "disk")
 	must(t, os.Mkdir(disk, 0o700))
@@ -75,11 +74,6 @@ func TestDirectoryWithAnotherFileSystem(t *testing.T) {
 	}
 	if got := reply.GetPlaces()[0].GetMounts(); !slices.Equal(got, []string{disk}) {
 		t.Errorf("the report names the file systems %q", got)
-	}
-
-	order.PauseLimitMillis = 150
-	if _, err := c.Backup(t.Context(), order, nil); err == nil || !strings.Contains(err.Error(), backups.ModeLabel) || e.paused {
-		t.Errorf("after too long a pause: paused=%t, %v", e.paused, err)
 	}
 	must(t, c.Close())
 	if _, err := os.Stat(filepath.Join(dir, "kept")); err != nil {

@@ -52,10 +52,12 @@ func (b *backup) ownContainer(ctx context.Context) (string, error) {
 	return "", err
 }
 
+func (b *backup) hasHooks() bool { return len(b.config.Before)+len(b.config.After) > 0 }
+
 // withHooks calls f between the commands before and after. Those after run also if the rest has failed or was canceled.
 // Without a running task there is nothing to prepare.
 func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (err error) {
-	if len(b.config.Before)+len(b.config.After) == 0 {
+	if !b.hasHooks() {
 		return f(ctx)
 	}
 	id, err := b.ownContainer(ctx)

@@ -96,11 +96,7 @@ func (b *backup) sizeTags(ctx context.Context) (tags []string, _ error) {
 }
 
 // prune finds the new backup, and deletes the incomplete snapshots and the expired backups.
-func (b *backup) prune(ctx context.Context, earlier []backups.Snapshot) (*skepv1.VolumeReply, error) {
-	all, err := b.repo.Snapshots(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (b *backup) prune(ctx context.Context, earlier, all []backups.Snapshot) (*skepv1.VolumeReply, error) {
 	list := backups.In(all)
 	i := slices.IndexFunc(list, func(made *skepv1.VolumeBackup) bool {
 		return made.GetSwarm() == b.order.GetSwarm() &&

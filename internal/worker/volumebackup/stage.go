@@ -1,6 +1,7 @@
 package volumebackup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/safepath"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
@@ -27,14 +29,18 @@ func (p *place) staged() string { return filepath.Join(backups.EntryOf(p.order.G
 
 // read calls f in a mount namespace in which the places are staged, and no link in them is followed.
 func (b *backup) read(f func() error) error {
-	return treecopy.Read(b.volumeDirs(), func() error { return b.staging(false, f) })
+	return treecopy.Read(b.volumeDirs(), func() error {
+		if err := b.stage(); err != nil {
+			return err
+		}
+		return f()
+	})
 }
 
-// staging stages the places and calls f. The calling thread must have a private mount namespace. isImage is set if an
-// image of changes covers the written directories: it consists of mounts, which must be staged with them.
-func (b *backup) staging(isImage bool, f func() error) error {
+// stage mounts the places. The calling thread must have a private mount namespace.
+func (b *backup) stage() error {
 	if len(b.directories) == 0 {
-		return f()
+		return nil
 	}
 	root := b.stagingDir()
 	if err := os.MkdirAll(root, 0o700); err != nil {
@@ -53,19 +59,15 @@ func (b *backup) staging(isImage bool, f func() error) error {
 		}
 	}
 	for _, p := range b.directories {
-		if err := p.mount(filepath.Join(root, p.staged()), isImage && p.order.GetWritten()); err != nil {
+		if err := p.mount(filepath.Join(root, p.staged())); err != nil {
 			return fmt.Errorf("mount %s: %w", p.order.GetName(), err)
 		}
 	}
-	return f()
+	return nil
 }
 
 // mount mounts the place at a new path. It fails if a link has replaced a part of its path.
-func (p *place) mount(to string, withSubmounts bool) error {
-	var flags uintptr = unix.MS_BIND
-	if withSubmounts {
-		flags |= unix.MS_REC
-	}
+func (p *place) mount(to string) error {
 	fd, err := unix.Openat2(unix.AT_FDCWD, p.path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
 	if err != nil {
 		return err
@@ -84,7 +86,7 @@ func (p *place) mount(to string, withSubmounts bool) error {
 		err = errors.New("it was replaced during the backup")
 	}
 	if err == nil {
-		err = unix.Mount(safepath.Proc(fd), to, "", flags, "")
+		err = unix.Mount(safepath.Proc(fd), to, "", unix.MS_BIND, "")
 	}
 	if err != nil {
 		return err
@@ -96,10 +98,12 @@ func (p *place) mount(to string, withSubmounts bool) error {
 func (b *backup) addDirectories() {
 	for _, p := range b.directories {
 		b.source.Dir, b.source.Paths = b.stagingDir(), append(b.source.Paths, p.staged())
+		p.except = nil
 		for _, rel := range p.nested() {
 			if info, err := os.Lstat(filepath.Join(p.path, rel)); err == nil && info.Mode().Type() == fs.ModeSymlink {
 				continue // the link belongs to this directory, whatever becomes of its target
 			}
+			p.except = append(p.except, rel)
 			b.source.Exclude = append(b.source.Exclude, restic.Literal(filepath.Join(p.staged(), rel)))
 		}
 	}
@@ -119,15 +123,23 @@ func (b *backup) changing() []string {
 	return dirs
 }
 
-// capturable returns the paths of the places that containers can write to, if an image of changes can stand for them.
-// That is made by path, so they must be directories that no task can replace, with nothing to leave out.
-func (b *backup) capturable() (dirs []string, ok bool) {
-	dirs = b.volumeDirs()
-	for _, p := range b.written() {
-		if p.isFile || p.order.GetWithin() != "" || len(p.order.GetNested())+len(p.report.GetMounts()) > 0 {
-			return nil, false
-		}
-		dirs = append(dirs, p.path)
+// trees returns the volumes and some directories, at the paths where restic reads them.
+func (b *backup) trees(directories []*place) (list []treecopy.Tree) {
+	for _, v := range b.order.GetVolumes() {
+		list = append(list, treecopy.Tree{Root: filepath.Join(b.source.Dir, v.GetName(), "_data"), Except: []string{runtime.StashDir}})
 	}
-	return dirs, true
+	for _, p := range directories {
+		list = append(list, treecopy.Tree{Root: filepath.Join(b.source.Dir, p.staged()), Except: p.except})
+	}
+	return list
+}
+
+// measureChanges is [treecopy.Checkpoint.Measure] for staged trees.
+func (b *backup) measureChanges(ctx context.Context, since treecopy.Checkpoint, limit int, trees []treecopy.Tree) (treecopy.Size, error) {
+	var size treecopy.Size
+	err := b.read(func() (err error) {
+		size, err = since.Measure(ctx, limit, trees)
+		return err
+	})
+	return size, err
 }

@@ -1,8 +1,8 @@
 // Package volumebackup makes, lists, tests and restores the backups of this node's volumes with restic, as the leader
 // orders. It keeps no state between calls.
 //
-// Every snapshot is stored with the tag skep-incomplete, and gets the tag skep only once it is known to be consistent. So
-// a crash never leaves something that looks like a backup.
+// A snapshot has the tag skep-incomplete until it is known to be consistent, and only then the tag skep. So a crash never
+// leaves something that looks like a backup.
 package volumebackup
 
 import (
@@ -64,12 +64,10 @@ func (c *Call) Open(ctx context.Context, spec *skepv1.BackupRepository) (err err
 // Close removes the temporary files, also after Open has failed.
 func (c *Call) Close() error { return os.RemoveAll(c.work) }
 
-// Check opens the repository. If create is set, it creates a missing one.
+// Check opens the repository. If create is set, it creates a missing one, and proves that the target stores and deletes.
 func (c *Call) Check(ctx context.Context, create bool) error {
 	if create {
-		if err := c.repo.Create(ctx); err != nil {
-			return err
-		}
+		return c.repo.Probe(ctx)
 	}
 	_, err := c.repo.Snapshots(ctx)
 	return err
