@@ -126,7 +126,7 @@ volumes: {pub: , db: , queue: , index: }
 	s.must(t, "backup now", "stored backup")
 	s.must(t, "volume restore shop_queue --as shop_copy --backup "+shared, "done")
 
-	s.ExecInTask(t, s.m, "shop_worker", "rm", "/queue/file")
+	s.ExecInTask(t, s.m, "shop_worker", "sh", "-c", ": >/queue/file")
 	s.must(t, "volume backup shop_worker", "less than a tenth")
 	s.refused(t, "volume restore shop_index --plan", "less than a tenth") // it would replace the other volume too
 

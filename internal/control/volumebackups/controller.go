@@ -257,9 +257,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 	}
 	used = slices.ContainsFunc(s.ServicesWithLabel(volumespec.BackupLabel), backups.Labeled)
 	due := slices.DeleteFunc(slices.Clone(slots), func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })
-	slices.SortStableFunc(due, func(a, b backups.Slot) int { // so that a frequent backup does not starve the others of its node
-		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
-	})
+	backups.SortByTurn(due, clock)
 	for _, slot := range due {
 		if slot.Due(clock) == backups.Enroll && !t.running(slot.Series().Path()) {
 			t.start(ctx, slot.Series().Path(), job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })

@@ -136,3 +136,14 @@ func TestOversizedDataWaitsForALabel(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumesAreStoredBeforeDirectories(t *testing.T) {
+	slots := backups.Take(swarmWith(t, true, []string{"a_app /srv/uploads:/uploads", "a_db data:/data", "a_late late:/late"})).Slots()
+	for i := range slots {
+		slots[i].Status = slots[i].Enrolled(at(time.Duration(i/2) * day))
+	}
+	backups.SortByTurn(slots, at(2*day))
+	if got := slots[0].Name() + " " + slots[1].Name(); got != "a_db.1 a_app.1" {
+		t.Errorf("the first backups are those of %s", got)
+	}
+}

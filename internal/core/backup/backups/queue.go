@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,6 +24,21 @@ type Queue struct {
 // Queue returns the queue of some work of the slot.
 func (s Slot) Queue(owners teams.Owners, work Work) Queue {
 	return Queue{owners.Tenant(s.Record.GetService()), s.Record.GetCurrent().GetNodeId(), work == Test}
+}
+
+// SortByTurn sorts slots by when their backups became due, so that a frequent backup does not starve the others of its node.
+// Requested ones come first. Among equals, volumes precede directories: a database is more often in a volume, and should
+// refer to no file that the backups lack.
+func SortByTurn(slots []Slot, clock time.Time) {
+	due := map[Series]time.Time{}
+	for _, slot := range slots {
+		if slot.Status.GetBackupsRequested() <= slot.Status.GetLast().GetRequests() {
+			due[slot.series] = slot.NextBackup(clock)
+		}
+	}
+	slices.SortStableFunc(slots, func(a, b Slot) int {
+		return cmp.Or(due[a.series].Compare(due[b.series]), cmp.Compare(min(len(b.Volumes), 1), min(len(a.Volumes), 1)))
+	})
 }
 
 // Running returns the backup or test that is in progress, and since when; Nothing if there is none.
