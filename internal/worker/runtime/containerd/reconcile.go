@@ -41,7 +41,7 @@ func (e *Engine) reconcile(ctx context.Context, first bool) error {
 	if !first {
 		return nil
 	}
-	err = e.images.DropLeases(ctx)
+	err = errors.Join(e.images.DropLeases(ctx), e.images.RepairNames(ctx))
 	if e.cfg.Network != nil {
 		err = errors.Join(err, e.cfg.Network.Retain(ctx, retain))
 	}

@@ -261,7 +261,8 @@ func (s *Store) find(ctx context.Context, ref string) (*namedImage, error) {
 	if named, err := reference.ParseDockerRef(ref); err == nil {
 		want := reference.FamiliarString(named)
 		for _, n := range all {
-			if slices.Contains(n.tags, want) || slices.Contains(n.digests, want) {
+			hasTag := slices.Contains(n.tags, want) && slices.Contains(n.names, named.String()) // which only one image can have
+			if hasTag || slices.Contains(n.digests, want) {
 				return n, nil
 			}
 		}

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,9 +15,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// setName gives target a name. If another image had the name, and no other, it stays as one without a
-// name.
+// setName gives target a name, which it stores in its canonical form. If another image had the name, and no other, it
+// stays as one without a name.
 func (s *Store) setName(ctx context.Context, name string, target ocispec.Descriptor) error {
+	name = cmp.Or(translate(name), name)
 	store := s.cfg.Client.ImageService()
 	old, err := store.Get(ctx, name)
 	switch {

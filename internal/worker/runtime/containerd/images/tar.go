@@ -96,7 +96,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		if named, err := reference.ParseNormalizedNamed(img.Name); err == nil && named.Name() != danglingName {
 			name = reference.FamiliarString(named)
 		}
-		if strings.HasPrefix(img.Name, danglingName+"@") {
+		if strings.HasPrefix(img.Name, danglingName+"@") || translate(img.Name) == "" {
 			err = s.keepDangling(ctx, img.Target, "")
 		} else {
 			err = s.setName(ctx, img.Name, img.Target)
