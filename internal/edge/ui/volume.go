@@ -155,8 +155,11 @@ func (v *view) transferState(t *skepv1.VolumeTransfer, all []*skepv1.VolumeTrans
 		return cell{v.button(name, "volume", volumes.SlotName(t.GetSlots()[0]), "transfer", t.GetId())}
 	}
 	switch {
-	case transfers.Retains(v.s, t) && len(t.GetSlots()) > 0 && transfers.Last(all, t.GetSlots()[0]).GetId() == t.GetId():
-		return badge(OK, "Done"), cell{text("The old copy is kept on " + t.GetFrom() + " for a day.")}, button("revert")
+	case transfers.Retains(v.s, t) && len(t.GetSlots()) > 0:
+		if slot := t.GetSlots()[0]; transfers.Ended(transfers.Last(all, slot)) && transfers.Revertible(v.s, slot).GetId() == t.GetId() {
+			action = button("revert")
+		}
+		return badge(OK, "Done"), cell{text("The old copy is kept on " + t.GetFrom() + " for a day.")}, action
 	case t.GetStep() == skepv1.VolumeTransfer_DONE:
 		return badge(OK, "Done"), nil, nil
 	case t.GetCanceled() && transfers.Ended(t):

@@ -158,16 +158,32 @@ func (c *caller) latestTransfer(ctx context.Context, form url.Values) (*skepv1.V
 	return nil, model.Errorf(model.Precondition, "this is no longer the latest move or restore of %s", volumes.SlotName(slot))
 }
 
+// revertibleTransfer returns the transfer that a form names, unless a revert would now undo another.
+func (c *caller) revertibleTransfer(ctx context.Context, form url.Values) (*skepv1.VolumeTransfer, error) {
+	slot, err := volumes.SlotNamed(form.Get("volume"))
+	if err != nil {
+		return nil, err
+	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if t := transfers.Revertible(s, slot); t != nil && t.GetId() == form.Get("transfer") {
+		return t, transfers.CheckIdle(s, slot)
+	}
+	return nil, model.Errorf(model.Precondition, "this is no longer the latest move or restore of %s", volumes.SlotName(slot))
+}
+
 func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	p, slot := volumePlan(form, "Revert")
-	t, err := c.latestTransfer(ctx, form)
+	t, err := c.revertibleTransfer(ctx, form)
 	if err != nil {
 		return p, err
 	}
 	p.Warning = "The service continues without the data that was written after the " + transfers.Title(t) + "."
 	p.Lines = []planfmt.Line{{
 		Text: slot + " restarts on the old copy on node " + t.GetFrom(),
-		More: []string{"another revert undoes this one, unless the node with the copy in use is lost"},
+		More: []string{"the copy in use is kept for a day, and further reverts return to it, unless its node is lost"},
 	}}
 	p.Command, p.Seen = "skep volume revert "+printable.Command(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -41,8 +42,12 @@ func transferNotes(s *store.Snapshot, service string) []string {
 		switch t, slot := transfers.Last(all, record), volumes.SlotName(record); {
 		case t == nil || leaving[slot]:
 		case transfers.Retains(s, t):
-			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to the old copy "+
-				"on node "+t.GetFrom())
+			next, old := cmp.Or(transfers.Revertible(s, record), t), "the old copy"
+			if next.GetId() != t.GetId() {
+				old = "the copy that was in use until " + next.GetEndedAt().AsTime().Format(time.RFC3339)
+			}
+			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to "+old+
+				" on node "+next.GetFrom())
 		case t.GetStep() == skepv1.VolumeTransfer_COPYING: // only the controller knows the progress
 			notes = append(notes, "the "+transfers.Title(t)+" is under way; `skep volume ls` shows its progress")
 		default:

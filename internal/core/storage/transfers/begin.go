@@ -39,52 +39,6 @@ func New(s *store.Snapshot, kind skepv1.VolumeTransfer_Kind, slot volumes.Slot) 
 	return t, CheckNode(from)
 }
 
-// Revertible returns the last transfer that has kept an old copy of a slot's volumes, or nil. The slot's service may have
-// had another name then.
-func Revertible(s *store.Snapshot, slot volumes.Slot) (last *skepv1.VolumeTransfer) {
-	current := volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent()
-	inUse := func(v *skepv1.TransferredVolume) bool {
-		return slices.ContainsFunc(current.GetVolumes(), func(c *skepv1.LocalVolume) bool { return c.GetId() == v.GetNewId() })
-	}
-	for _, t := range List(s.Whole()) {
-		if Retains(s, t) && (Involves(t, slot) || slices.ContainsFunc(t.GetVolumes(), inUse)) {
-			last = t
-		}
-	}
-	return last
-}
-
-// NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
-func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
-	earlier := Revertible(s, slot)
-	// The copy of a transfer before a failover is only a last resort.
-	if last := lastFailover(s, slot); last != nil && (earlier == nil || model.NodeReady(s.Node(last.GetToNodeId()))) {
-		return nil, model.Errorf(model.NotFound, "a failover is not reverted: when node %s is back, return to its data with "+
-			"`skep volume assign %s %[1]s`", last.GetFrom(), volumes.SlotName(slot))
-	}
-	if earlier == nil {
-		return nil, model.Errorf(model.NotFound, "%s has no earlier copy: a move or a restore keeps one for a day, on a node of the swarm",
-			volumes.SlotName(slot))
-	}
-	if earlier.GetCleanup() {
-		return nil, model.Errorf(model.Precondition, "node %s has not confirmed the end of the %s yet: try again when it is reachable",
-			earlier.GetFrom(), Title(earlier))
-	}
-	t, err := New(s, skepv1.VolumeTransfer_REVERT, slot)
-	t.Reverts, t.ToNodeId, t.To = earlier.GetId(), earlier.GetFromNodeId(), earlier.GetFrom()
-	for _, v := range earlier.GetVolumes() {
-		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), Labels: v.GetLabels()})
-	}
-	return t, err
-}
-
-// Retains reports whether a node of the swarm still has the copy that a transfer replaced.
-func Retains(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
-	return t.GetStep() == skepv1.VolumeTransfer_DONE && HasSource(t) && s.Node(t.GetFromNodeId()) != nil &&
-		len(t.GetVolumes()) > 0 && !t.GetInPlace() &&
-		!slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return v.GetOldId() == "" })
-}
-
 // CheckStart returns why a complete transfer may not begin.
 func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots() {

@@ -73,7 +73,10 @@ func volumeRevertCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "revert VOLUME",
 		Short: "Return to the copy that the last move or restore replaced",
 		Long: `Return to the copy that the last move or restore replaced, which is kept for a day. What was written
-since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.`,
+since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.
+
+After several restores, each revert goes back by one, as far as the data from before the first. Further
+reverts return to the copies that these reverts have replaced, in the same order.`,
 		Example: `  skep volume revert shop_data`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -181,7 +184,7 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		from = fmt.Sprintf("without what was written after %s (%s)", at.Format(time.RFC3339), cmdutil.Ago(at))
 	case skepv1.VolumeTransfer_REVERT:
 		if from = "to its old copy there, without what was written since"; transfers.HasSource(t) {
-			from += "; another revert undoes this one"
+			from += "; the copy in use is kept for a day"
 		}
 	}
 	a.Infof("%s, %s", transfers.Title(t), from)
@@ -217,6 +220,9 @@ func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
 			transfers.Title(t), startTimeout, transfers.Owner(t))
 	case transfers.IsFailover(t):
 		a.Infof("done; what node %s has of the old data is kept, and no task starts on it", t.GetFrom())
+	case t.GetRetained() && t.GetKind() == skepv1.VolumeTransfer_REVERT:
+		a.Infof("done; for a day, repeating `skep volume revert %s` goes back through any earlier restores, and then returns to "+
+			"the replaced copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
 	case t.GetRetained() && len(t.GetDirectories()) > 0:
 		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy of the volumes, but not of the directories",
 			volumes.SlotName(t.GetSlots()[0]))
