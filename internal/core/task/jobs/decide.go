@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/access/quotas"
 	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -35,6 +36,8 @@ const (
 	// startGrace is how long a run has to start a task before a new spec replaces it. Nodes report a start after it has
 	// happened, so without it the work of a run that starts normally could be done twice.
 	startGrace = 10 * time.Second
+	// recoveryInterval is how often a due run checks whether a recovery has brought its stack back.
+	recoveryInterval = 5 * time.Second
 )
 
 // The reasons of runs that the overlap rule, a new spec or a user has stopped.
@@ -46,7 +49,8 @@ const (
 
 // View is the input of Decide for one service.
 type View struct {
-	// State is not limited to a scope. Decide reads the service, its record, its tasks, their nodes and its quota.
+	// State is not limited to a scope. Decide reads the service, its record, its tasks, their nodes and its quota,
+	// and after a recovery the other services of its stack.
 	State     *store.Snapshot
 	ServiceID string
 	// Clock is the leader's wall clock, and Skew how far that is ahead of the median of the managers' clocks.
@@ -289,6 +293,8 @@ func (d *decision) schedule() {
 	case skewed:
 		r.ClockError = cmp.Or(r.GetClockError(), fmt.Sprintf("the leader's clock differs from the median of the managers' clocks by %s",
 			d.Skew.Abs().Round(time.Second)))
+	case recoveries.AwaitedBy(d.State, d.job) != "": // the mark stays, so the run is made up like any missed one
+		r.ClockError, d.Wake = "", model.Earlier(d.Wake, d.now.Add(recoveryInterval))
 	default:
 		mark, r.ClockError = due, ""
 		d.queue(due, clock)

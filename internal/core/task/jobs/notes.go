@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -29,6 +30,9 @@ func Notes(s *store.Snapshot, service *api.Service) []string {
 	}
 	if r.GetNotice() != nil {
 		notes = append(notes, r.GetNotice().GetText())
+	}
+	if awaited := recoveries.AwaitedBy(s, service); awaited != "" && !r.GetPaused() {
+		return append(notes, "the schedule waits until the recovery has brought back service "+awaited)
 	}
 	if outlook := Outlook(r); outlook != "" {
 		notes = append(notes, outlook)

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -33,6 +35,8 @@ import (
 //	exit CODE                ends the oldest task that runs
 //	slow, prompt             say whether nodes stop tasks when asked
 //	stuck, unstuck           say whether tasks with the image v1 find a node
+//	recover, restored, back  begin a recovery of the service db, restore its volume, start its task
+//	crash                    lets that task fail
 //	down NODE, run, cancel, pause, resume, restore, tasks, history, explain
 func TestStories(t *testing.T) {
 	golden.Stories(t, func(t *testing.T) golden.Executor {
@@ -148,6 +152,8 @@ func (w *story) execute(command string, args []string) {
 	case "restore":
 		w.now = w.now.Add(d)
 		w.write(func(tx *store.Tx) error { return Restore(tx, w, w.clock()) })
+	case "recover", "restored", "back", "crash":
+		w.write(func(tx *store.Tx) error { return w.recoverDatabase(tx, command) })
 	case "tasks":
 		for _, t := range w.tasks() {
 			w.say("%s of run %d: %s, %s", t.GetId(), t.GetJobIteration().GetIndex(), t.GetSpec().GetContainer().GetImage(),
@@ -162,6 +168,34 @@ func (w *story) execute(command string, args []string) {
 	default:
 		w.t.Fatalf("unknown command %s", command)
 	}
+}
+
+// recoverDatabase takes one step in the recovery of the service db.
+func (w *story) recoverDatabase(tx *store.Tx, step string) error {
+	switch step {
+	case "recover":
+		container := &api.ContainerSpec{Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: "data"}}}
+		spec := &api.ServiceSpec{
+			Annotations: &api.Annotations{Name: "db"}, Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: container}},
+			Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+		}
+		task := &api.Task{Id: "db1", ServiceId: "db", DesiredState: api.TaskState_RUNNING, Status: new(api.TaskStatus)}
+		r := &skepv1.Recovery{StartedAt: timestamppb.New(w.clock()), Places: []*skepv1.RecoveryPlace{{Name: "data"}}}
+		return cmp.Or(tx.Create(&api.Service{Id: "db", Spec: spec}), tx.Create(task), recoveries.Put(tx, w, r))
+	case "restored":
+		r := recoveries.Get(w.state)
+		r.Places[0].Outcome = skepv1.RecoveryPlace_RESTORED
+		return recoveries.Put(tx, w, r)
+	}
+	task := model.Clone(w.state.Task("db1"))
+	task.NodeId, task.Status = "n1", &api.TaskStatus{
+		State: api.TaskState_RUNNING, Timestamp: timestamppb.New(w.clock()), AppliedAt: timestamppb.New(w.clock()),
+		RuntimeStatus: &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: "c"}},
+	}
+	if step == "crash" {
+		task.Status.State = api.TaskState_FAILED
+	}
+	return tx.Update(task)
 }
 
 func (w *story) putJob(name string, args []string) {
