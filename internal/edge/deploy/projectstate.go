@@ -109,6 +109,13 @@ func (p *Deployment) readVolumes(ctx context.Context, state *projectfiles.State)
 	if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
 		return err
 	}
+	records, _ := p.volumeList(ctx) // recordedVolumes has reported an error
+	state.Unused = map[string]bool{}
+	for _, c := range records.GetCopies() {
+		if len(c.GetConsumers()) == 0 && !c.GetLost() && !c.GetNodeRemoved() && c.GetRole() != skepv1.ListedCopy_STANDBY {
+			state.Unused[c.GetVolume()] = true
+		}
+	}
 	list, err := p.projectVolumeRecords(ctx)
 	if err != nil {
 		return fmt.Errorf("list the project's volumes: %w", err)

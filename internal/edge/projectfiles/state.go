@@ -23,6 +23,8 @@ type State struct {
 	Services []swarm.Service
 	// Volumes has the names of the volumes that tasks have used.
 	Volumes map[string]bool
+	// Unused has those with a copy that no task has used, as after `skep volume restore --as`. No files are added to it.
+	Unused map[string]bool
 	// Records has the initial files of volumes, by their names.
 	Records map[string]*skepv1.ProjectVolume
 	// Configs and Secrets have the paths in the project of the generated objects, by their names.
