@@ -2,6 +2,8 @@ package servicecmd
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -68,8 +70,11 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 		places, _ := api.ListPlaces(ctx, false) // the other calls report an error
 		o.Places = places.GetPlaces()
 	})
+	isOfService := func(p *skepv1.Place) bool { return strings.EqualFold(p.GetService(), service) }
+	refusal, isRefused := errors.AsType[*skepclient.Error](err)
+	hasOnlyDirectories := isRefused && refusal.StatusCode == http.StatusNotFound && slices.ContainsFunc(o.GetPlaces(), isOfService)
 	switch {
-	case err != nil:
+	case err != nil && !hasOnlyDirectories:
 		return nil, err
 	case nodesErr != nil:
 		o.Warnings = []string{nodesErr.Error()}
@@ -84,7 +89,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 		o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool {
 			return !has(func(r *skepv1.SlotVolumes) bool { return transfers.Involves(t, r) })
 		})
-		o.Places = slices.DeleteFunc(o.Places, func(p *skepv1.Place) bool { return !strings.EqualFold(p.GetService(), service) })
+		o.Places = slices.DeleteFunc(o.Places, func(p *skepv1.Place) bool { return !isOfService(p) })
 		o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
 			return !strings.EqualFold(b.GetSlot().GetService(), service) && !storesPlace(o, b)
 		})
