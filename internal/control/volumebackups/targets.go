@@ -93,7 +93,7 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 	identity, err := age.ParseX25519Identity(given.GetRecoveryKey())
 	switch backend := backups.BackendOf(location); {
 	case err != nil:
-		return nil, model.Errorf(model.Invalid, "the recovery key must be an age identity, which begins with AGE-SECRET-KEY-1")
+		return nil, model.Errorf(model.Invalid, "the key %s", backups.KeyFault(given.GetRecoveryKey()))
 	case backend == backups.Directory && given.GetSecret() != "":
 		return nil, model.Errorf(model.Invalid, "a directory needs no credentials: leave out the secret")
 	case (backend == backups.S3 || backend == backups.SFTP) && given.GetSecret() == "": // restic would use the node's own identity

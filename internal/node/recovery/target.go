@@ -35,7 +35,7 @@ type Target struct {
 func NewTarget(req *skepv1.RecoverRequest) (*Target, error) {
 	identity, err := age.ParseX25519Identity(req.GetRecoveryKey())
 	if err != nil {
-		return nil, model.Errorf(model.Invalid, "the recovery key must be an age identity, which begins with AGE-SECRET-KEY-1")
+		return nil, model.Errorf(model.Invalid, "the key %s", backups.KeyFault(req.GetRecoveryKey()))
 	}
 	location, err := backups.ParseLocation(req.GetLocation())
 	if err != nil {

@@ -44,5 +44,5 @@ func (a *App) ReadRecoveryKey(path string) (string, error) {
 			return identity.String(), nil
 		}
 	}
-	return "", fmt.Errorf("%s is not a recovery key, which is one line that begins with AGE-SECRET-KEY-1", path)
+	return "", fmt.Errorf("%s %s", path, backups.KeyFault(text))
 }
