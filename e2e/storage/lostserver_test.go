@@ -199,8 +199,8 @@ END
 	s.Sh(t, "skep exec app_web sh -c 'echo later >>/data/name'")
 	s.wantFailure(t, join("w1")+restore, "^app_queue +waiting .*no backup of volume app_tmp")
 	s.Sh(t, "skep backup skip app_queue --yes; skep backup skip app_dumped --yes")
-	s.want(t, join("w2")+"skep nodes set w2 --label-add disk=ssd; "+restore+" | tee out", `^app_db +running`, `^app_queue +running`,
-		`^app_dumped +running`, `^app_cache +waiting`)
+	s.wantFailure(t, join("w2")+"skep nodes set w2 --label-add disk=ssd; "+restore+" | tee out", `^app_db +running`,
+		`^app_queue +running`, `^app_dumped +running`, `^app_cache +waiting`, "incomplete, without app_cache:")
 	s.want(t, "$(grep -o 'skep volume dump [^`]*' out) | skep exec -i app_dumped sh -c 'cat >/data/name; cat /data/name'", "^dumped$")
 	s.want(t, "for service in db queue web; do skep exec app_$service cat /data/name; done", `\Adb\nqueue\nweb\nlater\s*\z`)
 	s.want(t, "skep backup skip app_cache --yes; "+restore, `^app_cache +running`)
@@ -208,6 +208,51 @@ END
 	s.Sh(t, "skep user add admin --role admin -o admin.dockercontext")
 	s.eventually(t, "nsenter --net="+s.NewExternalHost(t).NetNS+" env NO_PROXY='*' "+restore+" -H admin.dockercontext")
 	s.WantProblem(t, "m1", time.Minute)
+}
+
+// shopProject has a built image and a migration.
+const shopProject = `
+name: shop
+x-s: &s {stop_signal: SIGKILL, deploy: {update_config: {monitor: 100ms}, rollback_config: {monitor: 100ms}}}
+services:
+  db: {<<: *s, image: "` + testimage.V1 + `", command: [serve], volumes: ["db:/data"]}
+  migrate:
+    image: "` + testimage.V1 + `"
+    entrypoint: [sh, -c, "echo $VERSION >/data/schema"]
+    volumes: ["db:/data"]
+    deploy: {mode: replicated-job}
+  web:
+    <<: *s
+    build: .
+    command: [serve]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {db: }
+`
+
+// TestLifeAfterRecovery deploys and rolls back on a recovered server, whose data is older than its last migration.
+func TestLifeAfterRecovery(t *testing.T) {
+	s := newLostSwarm(t, 0)
+	s.LoadImages(t)
+	release := func(version string) string {
+		return fmt.Sprintf("echo %s >version; echo VERSION=%[1]s >.env; skep deploy --wait --build; ", version)
+	}
+	const backUpState, runs = "skep backup now --state-only; ", "skep exec shop_web cat /version"
+	s.Sh(t, fmt.Sprintf(`mkdir target; printf 'target\nkey\nout\n' >.dockerignore; printf 'FROM %s\nCOPY version /version\n' >Dockerfile
+		cat >compose.yaml <<'END'%sEND
+		skep volume target add nas $PWD/target -o key --all`, testimage.V1, shopProject))
+	s.Sh(t, release("v1")+"skep backup now; "+release("v2")+backUpState)
+	s.Sh(t, "for n in 1 2 3 4 5 6 7; do "+backUpState+"done") // the state of v1 expires
+	s.lose(t, []string{"m1"}, nil)
+	restore := "skep backup restore --from $PWD/target -i key --alone --yes --advertise-addr " + s.Node(t, "m1").Addr
+	s.want(t, restore+" | tee out; ! grep 'skep restart\\|earlier release of' out", `^shop_web +running`)
+	s.want(t, "skep volume ls | tee out; ! grep 'node removed' out", `^shop_db +m1 +home`)
+	s.want(t, "skep exec shop_db cat /data/schema; "+runs, `\Av1\s+v2\s*\z`)
+	s.eventually(t, "{ skep status --json || true; } | grep migration-missing")
+	s.want(t, "skep deploy --wait; skep exec shop_db cat /data/schema", `^v2\s*\z`)
+	s.WantProblem(t, "m1", time.Minute)
+	s.want(t, "skep rollback shop 1; "+runs, `^v1\s*\z`)
+	s.want(t, release("v3")+runs, `^v3\s*\z`)
+	s.want(t, "docker images --format '{{.Repository}}:{{.Tag}}' | grep -cx shop-web:latest", `\A1\s*\z`)
 }
 
 // TestLostServerSpeed compares the recovery of 5 GiB with restic alone.

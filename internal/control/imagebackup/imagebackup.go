@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	// ImageTag has the digest of an image. In the snapshots of the swarm's state, it has NAME@DIGEST.
+	// ImageTag has the digest of an image. In the snapshots of the swarm's state, it has NAME@DIGEST, or only @DIGEST
+	// for an image of an earlier release, which the target may lack.
 	ImageTag = "image"
 	// layerTag has DIGEST/SIZE/SNAPSHOT for each layer of an image that is a snapshot of its own, and blobTag the digest of
 	// that.
@@ -96,8 +97,11 @@ func Unneeded(all []backups.Snapshot, swarmID string, digests []string) (ids []s
 	return ids
 }
 
-// Archive writes a stored image as an archive in the OCI layout, under a name.
-func Archive(ctx context.Context, repo *restic.Repository, image backups.Snapshot, name string, to io.Writer) error {
+// Archive writes a stored image as an archive in the OCI layout, under a name. It leaves out the large layers of the
+// images that the reader has.
+func Archive(
+	ctx context.Context, repo *restic.Repository, image backups.Snapshot, name string, has []backups.Snapshot, to io.Writer,
+) error {
 	var layout bytes.Buffer
 	if err := repo.Dump(ctx, image.ID, "/"+layoutFile, &layout); err != nil {
 		return err
@@ -121,7 +125,16 @@ func Archive(ctx context.Context, repo *restic.Repository, image backups.Snapsho
 			return err
 		}
 	}
+	isPresent := map[digest.Digest]bool{}
+	for _, other := range has {
+		for _, l := range layersOf(other) {
+			isPresent[l.digest] = true
+		}
+	}
 	for _, l := range layersOf(image) {
+		if isPresent[l.digest] {
+			continue
+		}
 		if err := out.WriteHeader(&tar.Header{Name: blobPath(l.digest), Mode: 0o444, Size: l.size}); err != nil {
 			return err
 		}

@@ -92,8 +92,14 @@ func TestImagesShareLayers(t *testing.T) {
 	}
 	var archive bytes.Buffer
 	stored, _ := imagebackup.Find(list(), "swarm", second.String())
-	if err := imagebackup.Archive(ctx, repo, stored, "app:2", &archive); err != nil {
+	if err := imagebackup.Archive(ctx, repo, stored, "app:2", nil, &archive); err != nil {
 		t.Fatal(err)
+	}
+	var rest bytes.Buffer
+	other, _ := imagebackup.Find(all, "swarm", first.String())
+	err = imagebackup.Archive(ctx, repo, stored, "app:2", []backups.Snapshot{other}, &rest)
+	if err != nil || bytes.Contains(rest.Bytes(), n.blobs[base.Digest]) || !bytes.Contains(rest.Bytes(), n.blobs[app.Digest]) {
+		t.Errorf("for a node with the first image, the archive has %d bytes: %v", rest.Len(), err)
 	}
 	files := map[string][]byte{}
 	for in := tar.NewReader(&archive); ; {

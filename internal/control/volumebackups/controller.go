@@ -70,11 +70,13 @@ type Controller struct {
 	users txn.State
 	// recovering has an element while a step of a recovery runs.
 	recovering chan struct{}
+	// triedImages has the results of restoring the images of earlier releases, by digest. Only that step uses it.
+	triedImages map[string]error
 }
 
 // New returns a Controller.
 func New(cfg Config) *Controller {
-	return &Controller{cfg: cfg, users: txn.New(cfg.State), recovering: make(chan struct{}, 1)}
+	return &Controller{cfg: cfg, users: txn.New(cfg.State), recovering: make(chan struct{}, 1), triedImages: map[string]error{}}
 }
 
 // job is a backup, a test or a write in progress.

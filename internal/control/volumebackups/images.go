@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"sync"
 
@@ -22,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
 
-// This file stores and restores the images that no registry has.
+// This file stores the images that no registry has.
 
 // ImageReader reads the images of nodes. Its errors are of kind NotFound if a node lacks what it is asked for.
 type ImageReader interface {
@@ -30,12 +29,6 @@ type ImageReader interface {
 	ReadBlob(ctx context.Context, nodeID, image, blob string, to io.Writer) (mediaType string, _ error)
 	// OwnDigest returns the digest of an image that was built or loaded on a node.
 	OwnDigest(ctx context.Context, nodeID, name string) (string, error)
-}
-
-// ImageLoader adds images to this node.
-type ImageLoader interface {
-	Load(ctx context.Context, archive io.Reader) (refs []string, err error)
-	PinImage(ctx context.Context, ref string) error
 }
 
 // storeImages stores the images of a state. It returns those that the target has, as NAME@DIGEST, and why it lacks the
@@ -65,6 +58,17 @@ func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarge
 		missing = append(missing, fmt.Sprintf("image %s is missing: %v", i.Name, err))
 	}
 	return refs, missing
+}
+
+// imageTags returns the tags with which a state keeps its stored images on a target, and those of its earlier releases.
+func imageTags(s *store.Snapshot, refs []string) (tags []string) {
+	for _, ref := range refs {
+		tags = append(tags, imagebackup.ImageTag+"="+ref)
+	}
+	for _, earlier := range backups.EarlierImages(s, refs) {
+		tags = append(tags, imagebackup.ImageTag+"=@"+earlier)
+	}
+	return tags
 }
 
 // ownImages returns the images of a state that no registry has, each with its digest, and why that is unknown for others.
@@ -163,33 +167,5 @@ func (c *Controller) dropImages(ctx context.Context, target *skepv1.BackupTarget
 			return err
 		}
 		return repo.Delete(ctx, imagebackup.Unneeded(all, c.cfg.State.View().Cluster().GetId(), digests))
-	})
-}
-
-// loadImage restores an image on this node.
-func (c *Controller) loadImage(ctx context.Context, targetName string, image *skepv1.RecoveryImage) error {
-	target, err := backups.Target(c.cfg.State.View(), targetName)
-	if err != nil {
-		return err
-	}
-	return c.withRepository(ctx, target, backups.ImagesPath, func(repo *restic.Repository) error {
-		all, err := repo.Snapshots(ctx)
-		i := slices.IndexFunc(all, func(s backups.Snapshot) bool { return strings.HasPrefix(s.ID, image.GetSnapshot()) })
-		if i < 0 {
-			return cmp.Or(err, fmt.Errorf("target %s no longer has it", targetName))
-		}
-		out, in := io.Pipe()
-		written := make(chan error, 1)
-		go func() {
-			err := imagebackup.Archive(ctx, repo, all[i], image.GetName(), in)
-			written <- err
-			_ = in.CloseWithError(err) // it never fails
-		}()
-		_, err = c.cfg.Engine.Load(ctx, out)
-		_, _ = out.Close(), <-written // the error of the archive is also that of the load
-		if err != nil {
-			return err
-		}
-		return c.cfg.Engine.PinImage(ctx, image.GetName()+"@"+image.GetDigest())
 	})
 }

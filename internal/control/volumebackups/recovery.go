@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
-	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -95,7 +94,11 @@ func (c *Controller) continueRecovery(ctx context.Context, retry bool) (*skepv1.
 		return nil, err
 	}
 	s := c.cfg.State.View()
-	return recoveryplan.Report(s, recoveries.Get(s), refused), nil
+	report := recoveryplan.Report(s, recoveries.Get(s), refused)
+	if retry || !recoveryplan.IsIdle(report) {
+		return report, nil
+	}
+	return report, c.recoverEarlierImage(ctx, report)
 }
 
 func (c *Controller) settleRecovery(ctx context.Context) error {
@@ -115,7 +118,8 @@ func (c *Controller) editRecovery(ctx context.Context, change func(*store.Tx, *s
 	return err
 }
 
-// retryRecovery forgets the errors of images and places, and chooses the backups of these places again.
+// retryRecovery forgets the errors of images and places, and chooses the backups of these places again. Images that
+// were lost with their node become due again.
 func (c *Controller) retryRecovery(ctx context.Context, r *skepv1.Recovery) error {
 	s := c.cfg.State.View()
 	failed := slices.DeleteFunc(slices.Clone(r.GetPlaces()), func(p *skepv1.RecoveryPlace) bool {
@@ -128,9 +132,11 @@ func (c *Controller) retryRecovery(ctx context.Context, r *skepv1.Recovery) erro
 	if _, err := FindBackups(ctx, s, r, failed, list, c.cfg.Clock()); err != nil {
 		return err
 	}
+	lost := c.lostImages(ctx, s, r)
+	clear(c.triedImages)
 	return c.editRecovery(ctx, func(_ *store.Tx, stored *skepv1.Recovery) error {
 		for _, image := range stored.GetImages() {
-			image.Error = ""
+			image.Error, image.Restored = "", image.GetRestored() && !slices.Contains(lost, image.GetDigest())
 		}
 		for i, p := range stored.GetPlaces() {
 			if recoveries.IsPending(p) && slices.Contains(failed, r.GetPlaces()[i]) {
@@ -138,28 +144,6 @@ func (c *Controller) retryRecovery(ctx context.Context, r *skepv1.Recovery) erro
 			}
 		}
 		return nil
-	})
-}
-
-// recoverImage restores an image, and records the result.
-func (c *Controller) recoverImage(ctx context.Context, target string, image *skepv1.RecoveryImage) error {
-	failure := c.loadImage(ctx, target, image)
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return c.editRecovery(ctx, func(tx *store.Tx, r *skepv1.Recovery) error {
-		for _, i := range r.GetImages() {
-			if i.GetName() != image.GetName() || i.GetDigest() != image.GetDigest() {
-				continue
-			}
-			if i.Restored = failure == nil; failure != nil {
-				i.Error = backups.Shorten(failure.Error())
-			}
-		}
-		if failure == nil {
-			return imagecopies.Keep(tx, c.cfg.Random, image.GetDigest(), image.GetName(), c.cfg.NodeID)
-		}
-		return nil // the record has the failure
 	})
 }
 

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/imagebackup"
 	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
@@ -123,10 +122,9 @@ func (c *Controller) storeSwarm(
 		}
 		ctx, cancel := context.WithTimeout(ctx, imagesTimeout)
 		defer cancel()
-		refs, missing := c.storeImages(ctx, target, store.Decode(state.GetStore(), info.Index))
-		for _, ref := range refs {
-			tags = append(tags, imagebackup.ImageTag+"="+ref)
-		}
+		saved := store.Decode(state.GetStore(), info.Index)
+		refs, missing := c.storeImages(ctx, target, saved)
+		tags = append(tags, imageTags(saved, refs)...)
 		result.Warning = strings.Join(missing, "; ")
 	}
 	sealed, err := seal(data, target.GetRecoveryKey())

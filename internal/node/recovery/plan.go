@@ -68,8 +68,9 @@ func (t *Target) Plan(
 // images returns the images of a state that no registry has, with their snapshots.
 func (t *Target) images(ctx context.Context, s *store.Snapshot, saved *Saved) (list []*skepv1.RecoveryImage, _ error) {
 	for _, ref := range saved.Snapshot.Values(imagebackup.ImageTag) {
-		name, digest, _ := strings.Cut(ref, "@")
-		list = append(list, &skepv1.RecoveryImage{Name: name, Digest: digest})
+		if name, digest, _ := strings.Cut(ref, "@"); name != "" { // those of earlier releases follow when the services run
+			list = append(list, &skepv1.RecoveryImage{Name: name, Digest: digest})
+		}
 	}
 	for _, image := range backups.Images(s) {
 		isListed := slices.ContainsFunc(list, func(i *skepv1.RecoveryImage) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -58,4 +59,19 @@ func Images(s *store.Snapshot) (list []Image) {
 	}
 	slices.SortFunc(list, func(a, b Image) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest)) })
 	return list
+}
+
+// maxEarlierImages bounds EarlierImages. They become tags, and restic gets all tags of a snapshot as one argument.
+const maxEarlierImages = 1000
+
+// EarlierImages returns the digests of the images without a registry that a state needs apart from some references,
+// mostly for rollbacks.
+func EarlierImages(s *store.Snapshot, refs []string) (digests []string) {
+	for _, i := range imagecopies.Look(s, new(history.Images)).Images {
+		isListed := slices.ContainsFunc(refs, func(ref string) bool { return imagecopies.Digest(ref) == i.Digest })
+		if i.Used && !isListed && len(digests) < maxEarlierImages {
+			digests = append(digests, i.Digest)
+		}
+	}
+	return digests
 }

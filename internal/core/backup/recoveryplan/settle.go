@@ -41,7 +41,8 @@ func AwaitsRestores(s *store.Snapshot, r *skepv1.Recovery) bool {
 }
 
 // Settle records the restores that have failed and the places that nodes still have. It gives a node to each service
-// that is only tied to a lost one. self is the ID of the node for those that have no better one.
+// that is only tied to a lost one, and forgets the copies that restores have replaced. self is the ID of the node for
+// the services that have no better one.
 func Settle(tx *store.Tx, random io.Reader, self string) error {
 	r := recoveries.Get(tx.Snapshot())
 	if r == nil {
@@ -66,7 +67,11 @@ func Settle(tx *store.Tx, random io.Reader, self string) error {
 			return err
 		}
 	}
-	return nil
+	return volumes.ForgetLost(tx, random, func(nodeID string) bool {
+		isAwaited := func(p *skepv1.RecoveryPlace) bool { return p.GetNodeId() == nodeID && recoveries.IsPending(p) }
+		_, isLost := lostHost(tx.Snapshot(), r, nodeID)
+		return isLost && !slices.ContainsFunc(r.GetPlaces(), isAwaited)
+	})
 }
 
 func observe(s *store.Snapshot, p *skepv1.RecoveryPlace) {

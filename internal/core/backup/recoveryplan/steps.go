@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/restores"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -38,10 +39,13 @@ func Steps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 		}
 		since := restores.Since(s, &skepv1.VolumeTransfer{Slots: p.GetSlots(), Backup: p.GetBackup()})
 		for _, job := range since.GetJobs() {
-			if spec := serviceNamed(s, job.GetName()).GetSpec(); spec != nil {
-				add("job %s has run after a backup of its stack, whose data lacks its changes: run it again with `skep restart %[1]s`", job.GetName())
-			} else {
+			switch service := serviceNamed(s, job.GetName()); {
+			case service == nil:
 				add("%s has run after a backup of its stack, whose data lacks its changes: repeat it with `skep run`", job.GetName())
+			case HasFiles(p) && reruns.IsMigration(s, service): // the restore marks it for status, and for the next deployment
+			default:
+				add("job %s has run after a backup of its stack, whose data lacks its changes: run it again with `skep restart %[1]s`",
+					job.GetName())
 			}
 		}
 		for _, secret := range since.GetSecrets() {

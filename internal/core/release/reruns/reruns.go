@@ -45,6 +45,12 @@ func Of(s *store.Snapshot, stack string) map[string]string {
 	return reasons
 }
 
+// IsMigration reports whether a service, which may be nil, is a migration of its stack.
+func IsMigration(s *store.Snapshot, service *api.Service) bool {
+	isSame := func(m *api.Service) bool { return m.GetId() == service.GetId() }
+	return stackOf(service) != "" && slices.ContainsFunc(migrationsOf(s, stackOf(service)), isSame)
+}
+
 // migrationsOf returns the migrations of a stack. Any job that has had a backup before it counts as one too.
 func migrationsOf(s *store.Snapshot, stack string) (list []*api.Service) {
 	h := deployments.Histories().Get(s, stack)

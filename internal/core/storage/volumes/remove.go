@@ -157,6 +157,25 @@ func ForgetCopy(tx *store.Tx, random io.Reader, name, nodeID string) error {
 	return rs.save(tx, random)
 }
 
+// ForgetLost removes the copies on some lost nodes from the records, apart from those that a consumer is still bound
+// to.
+func ForgetLost(tx *store.Tx, random io.Reader, isLost func(nodeID string) bool) error {
+	rs := open(tx.Snapshot())
+	var hasRemoved bool
+	for _, r := range rs.all() {
+		for _, c := range slices.Clone(r.GetCopies()) {
+			if rs.s.Node(c.GetNodeId()) == nil && len(consumersOn(r, c.GetNodeId())) == 0 && isLost(c.GetNodeId()) {
+				removeCopy(r, c)
+				hasRemoved = true
+			}
+		}
+	}
+	if !hasRemoved {
+		return nil
+	}
+	return rs.save(tx, random)
+}
+
 func (n namedCopy) forget() {
 	for _, u := range consumersOn(n.record, n.copy.GetNodeId()) {
 		removeConsumer(n.record, u)

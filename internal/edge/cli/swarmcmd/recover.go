@@ -172,12 +172,10 @@ func timeoutFor(report *skepv1.RecoveryReport, seen map[string]bool) (timeout ti
 }
 
 func isDown(s *skepv1.RecoveredService) bool {
-	return !slices.Contains([]skepv1.RecoveredService_State{
-		skepv1.RecoveredService_RUNNING, skepv1.RecoveredService_IDLE, skepv1.RecoveredService_WITHOUT_BACKUP,
-	}, s.GetState())
+	return s.GetState() != skepv1.RecoveredService_RUNNING && s.GetState() != skepv1.RecoveredService_IDLE
 }
 
-// recoveryOutcome returns an error unless everything that has a backup is back and runs.
+// recoveryOutcome returns an error unless every service is back and runs, or has nothing to run.
 func recoveryOutcome(report *skepv1.RecoveryReport) error {
 	var names []string
 	for _, service := range report.GetServices() {

@@ -32,3 +32,15 @@ func TestRecoveryWarnings(t *testing.T) {
 		}
 	}
 }
+
+// TestRecoveryFailsWhileServiceWaits: a service without any backup counted as recovered, although it was down.
+func TestRecoveryFailsWhileServiceWaits(t *testing.T) {
+	report := &skepv1.RecoveryReport{Services: []*skepv1.RecoveredService{
+		{Name: "web", State: skepv1.RecoveredService_RUNNING},
+		{Name: "job", State: skepv1.RecoveredService_IDLE},
+		{Name: "cache", State: skepv1.RecoveredService_WITHOUT_BACKUP},
+	}}
+	if err := recoveryOutcome(report); err == nil || !strings.Contains(err.Error(), "without cache:") {
+		t.Errorf("the outcome is %v", err)
+	}
+}
