@@ -53,8 +53,8 @@ func (s *backupSwarm) killWhilePaused(t *testing.T) {
 		}
 		return nil
 	}
-	// With so many files in a directory, the second pass runs during the pause. It reads the large one again, which gives the
-	// test time to notice.
+	// With so many files in a directory, the second pass runs during the pause. It reads the large one again, which
+	// gives the test time to notice.
 	harness.Run(t, "sh", "-c", `cd "$1" && seq 10001 | xargs touch`, "sh", data)
 	harness.Run(t, "truncate", "-s", "1G", filepath.Join(data, "large"))
 	s.must(t, "volume backup -d paused", "")

@@ -18,8 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// listTimeout bounds Snapshots, with which every use of a repository begins. From version 0.17 on, restic retries for 15
-// minutes, also with wrong credentials.
+// listTimeout bounds Snapshots, with which every use of a repository begins. From version 0.17 on, restic retries for
+// 15 minutes, also with wrong credentials.
 const listTimeout = 80 * time.Second
 
 // idLength is that of a snapshot's ID in hexadecimal.
@@ -157,8 +157,8 @@ func (r *Repository) Forget(ctx context.Context, ids []string) error {
 	return r.run(ctx, command{args: append([]string{"forget", "--quiet"}, ids...)})
 }
 
-// Free is Delete for a target that may be full, and also removes the data that failed backups have left. It first deletes
-// whole files, which makes room for repacking the others.
+// Free is Delete for a target that may be full, and also removes the data that failed backups have left. It first
+// deletes whole files, which makes room for repacking the others.
 func (r *Repository) Free(ctx context.Context, ids []string) error {
 	if err := r.unlock(ctx); err != nil { // a backup that has filled the target may have left its lock
 		return err

@@ -63,7 +63,8 @@ func (r *Repository) storeAndDelete(ctx context.Context) error {
 	return r.runUntilRefused(ctx, command{args: []string{"forget", "--prune", "--quiet", stored.ID}})
 }
 
-// runUntilRefused runs a command, and fails as soon as the target refuses a deletion, such as that of the command's lock.
+// runUntilRefused runs a command, and fails as soon as the target refuses a deletion, such as that of the command's
+// lock.
 func (r *Repository) runUntilRefused(ctx context.Context, c command) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

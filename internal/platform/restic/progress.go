@@ -51,7 +51,8 @@ func stalls(ctx context.Context, pid int, timeout time.Duration) bool {
 	return true
 }
 
-// transferred returns how many bytes a process and its descendants have read and written. restic may be a wrapper's child.
+// transferred returns how many bytes a process and its descendants have read and written. restic may be a wrapper's
+// child.
 func transferred(pid string) (sum int64) {
 	var read, written int64
 	counters, _ := os.ReadFile(filepath.Join("/proc", pid, "io")) // a process that has ended makes no progress

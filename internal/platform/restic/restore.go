@@ -15,9 +15,10 @@ var errorCount = regexp.MustCompile(`There were (\d+) errors`)
 
 // Restore writes a snapshot, or only the given paths of it, into an empty directory, and verifies what it has written.
 //
-// From version 0.17 on, restic removes the extended attributes that a snapshot lacks, which SELinux refuses for its labels.
-// restic then restores the rest, and fails before it verifies. A second run compares each file with the snapshot, and
-// downloads nothing that matches. Only that run leaves the labels alone, so those that a snapshot has are restored.
+// From version 0.17 on, restic removes the extended attributes that a snapshot lacks, which SELinux refuses for its
+// labels. restic then restores the rest, and fails before it verifies. A second run compares each file with the
+// snapshot, and downloads nothing that matches. Only that run leaves the labels alone, so those that a snapshot has
+// are restored.
 func (r *Repository) Restore(ctx context.Context, id, dir string, only ...string) error {
 	args := []string{"restore", "--no-lock", "--verify", "--quiet", "--target", dir}
 	if r.minor >= sparseMinor {

@@ -15,8 +15,9 @@ import (
 
 // This file captures the changes in a local image during a pause, and stores that afterwards.
 //
-// A write to a file that the image has not copied outdates it, and on a slow link restic reads it for minutes. So it also
-// copies the files that were written before the first pass, most recent first: they are the likeliest to be written again.
+// A write to a file that the image has not copied outdates it, and on a slow link restic reads it for minutes. So it
+// also copies the files that were written before the first pass, most recent first: they are the likeliest to be
+// written again.
 
 const (
 	day = 24 * time.Hour

@@ -78,8 +78,8 @@ func (b *backup) isModeWritten() bool { return b.order.GetLabels()[backups.ModeL
 
 // whilePaused stores the places as they are during a pause of their containers.
 //
-// It only captures the changes during the pause, and restic reads that image afterwards. If there is no room for one, or
-// if each is outdated before restic has read it, restic reads the places during a pause.
+// It only captures the changes during the pause, and restic reads that image afterwards. If there is no room for one,
+// or if each is outdated before restic has read it, restic reads the places during a pause.
 func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
 	var err error
 	var passes []time.Duration
@@ -100,8 +100,8 @@ func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
 	}
 }
 
-// longPause makes a pass during a pause, unless that would exceed its limit. The pass takes no less than atLeast. reason is
-// why there is no image.
+// longPause makes a pass during a pause, unless that would exceed its limit. The pass takes no less than atLeast.
+// reason is why there is no image.
 func (b *backup) longPause(ctx context.Context, first firstPass, atLeast time.Duration, reason error) error {
 	read, err := b.measureChanges(ctx, b.parentCheckpoint, math.MaxInt, b.trees(b.directories))
 	if err != nil {

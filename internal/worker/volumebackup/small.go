@@ -21,8 +21,9 @@ const (
 	smallBytes   = 16 << 20
 )
 
-// storeSmall copies all places during a pause, stores that as a backup, and returns all snapshots. A whole copy cannot be
-// outdated, so its snapshot is consistent from the start. The error is errNoImage if the backup needs two passes.
+// storeSmall copies all places during a pause, stores that as a backup, and returns all snapshots. A whole copy
+// cannot be outdated, so its snapshot is consistent from the start. The error is errNoImage if the backup needs two
+// passes.
 func (b *backup) storeSmall(ctx context.Context, earlier []backups.Snapshot) ([]backups.Snapshot, error) {
 	if b.config.Mode != backups.Pause || b.hasHooks() { // a hook may write any amount
 		return nil, errNoImage
@@ -60,7 +61,8 @@ func (b *backup) storeSmall(ctx context.Context, earlier []backups.Snapshot) ([]
 	return append(slices.Clone(earlier), made), nil
 }
 
-// captureAll returns an image in a directory that has a copy of every file, or errNoImage if they are too many or large.
+// captureAll returns an image in a directory that has a copy of every file, or errNoImage if they are too many or
+// large.
 func (b *backup) captureAll(ctx context.Context, dir string) (*treecopy.Image, error) {
 	var always treecopy.Checkpoint
 	trees := b.trees(b.directories)
