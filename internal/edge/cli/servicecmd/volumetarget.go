@@ -40,8 +40,8 @@ rest:https://HOST[/PATH], sftp:USER@HOST:PATH, sftp://USER@HOST:PORT/PATH, or th
 directory that the nodes mount. The nodes need restic 0.14 or later.
 
 With --all, the target gets the swarm's state, the images that no registry has, and each night the volumes
-and directories of all services, also of later ones. No service needs a label or a restart. Before any of it is
-uploaded, the command lists what is covered with its size, and what is not.
+and directories of all services, also of later ones. No service needs a label or a restart. Before any of it
+is uploaded, the command lists what is covered with its size, and what is not.
 
 Backups are encrypted with a recovery key. For a new location, -o writes a new key to a file. Keep that
 outside the swarm: without it no backup can be read once the swarm is lost, and with it all can. For a

@@ -30,8 +30,9 @@ func backupCommand(a *cmdutil.App) *cobra.Command {
 everything, and skep volume restore restores one volume.
 
 A backup of the state holds services, networks, secrets, configs, the key of the swarm's CA, the join tokens
-and the unlock key. The file that skep backup create writes has no volumes and images. It is encrypted to one
-or more public keys. Anyone with one of the private keys can read all of it, so keep these outside of the swarm.`,
+and the unlock key. The file that skep backup create writes has no volumes and images. It is encrypted to
+one or more public keys. Anyone with one of the private keys can read all of it, so keep these outside of
+the swarm.`,
 		Example: `  # On a machine outside of the swarm: make a key pair and print the public key
   skep backup keygen -o backup.key
 

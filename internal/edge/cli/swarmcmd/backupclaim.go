@@ -14,8 +14,8 @@ func backupClaim(a *cmdutil.App) *cobra.Command {
 		Long: `Begin a new generation of this swarm, and store its state on the targets. A later recovery then chooses this
 swarm, and skep status stops reporting a second writer until that writes again.
 
-Each recovery begins a generation too. Run this command on the swarm that stays, once the other is off: after a
-rehearsal with the real target, or when an old server has come back. No backup is deleted.`,
+Each recovery begins a generation too. Run this command on the swarm that stays, once the other is off:
+after a rehearsal with the real target, or when an old server has come back. No backup is deleted.`,
 		Example: `  skep backup claim`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

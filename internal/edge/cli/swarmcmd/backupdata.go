@@ -92,8 +92,8 @@ func backupDismiss(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "dismiss",
 		Short: "Accept that some data has no backup",
-		Long: `Accept that the volumes and directories which are not covered now have no backup. skep status no longer reports
-them, and skep backup now does not fail for them. Data that is added later is reported again.`,
+		Long: `Accept that the volumes and directories which are not covered now have no backup. skep status no longer
+reports them, and skep backup now does not fail for them. Data that is added later is reported again.`,
 		Example: `  skep backup dismiss`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

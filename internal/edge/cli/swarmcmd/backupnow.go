@@ -39,14 +39,14 @@ func backupNow(a *cmdutil.App) *cobra.Command {
 		Use:   "now",
 		Short: "Back up the data and the state now",
 		Long: `Back up every volume and directory that a target or a label covers, and then the swarm's state, and wait for
-that. The command fails if a backup does, or if a target with --all cannot cover some data that you have neither
-excluded nor dismissed. With --all, it also fails for the data that no target and no label asks for.
+that. The command fails if a backup does, or if a target with --all cannot cover some data that you have
+neither excluded nor dismissed. With --all, it also fails for the data that no target and no label asks for.
 
-The state goes to each target that was added with --all or --swarm, and to the backup directory of this manager,
-if it has a backup key. A target with --all also gets the images that no registry has.
+The state goes to each target that was added with --all or --swarm, and to the backup directory of this
+manager, if it has a backup key. A target with --all also gets the images that no registry has.
 
-The swarm backs up its state by itself every day, and about five minutes after a secret or a stored variable has
-changed, or with --all a deployment. These extra backups never displace the daily ones.`,
+The swarm backs up its state by itself every day, and about five minutes after a secret or a stored variable
+has changed, or with --all a deployment. These extra backups never displace the daily ones.`,
 		Example: `  skep backup now
   skep backup now --state-only`,
 		Args: cmdutil.Args(0, 0),

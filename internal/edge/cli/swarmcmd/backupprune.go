@@ -19,12 +19,12 @@ func backupPrune(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prune [SERVICE...]",
 		Short: "Delete older backups to free a target",
-		Long: `Delete the expired backups of some services, or of all, and what failed backups have left. Unlike the expiry after
-a backup, this also works on a target that is full. The command lists what it would delete, and asks.
+		Long: `Delete the expired backups of some services, or of all, and what failed backups have left. Unlike the expiry
+after a backup, this also works on a target that is full. The command lists what it would delete, and asks.
 
---keep replaces the label skep.backup.keep for this run, and also lets the backups of the last day expire. These
-always stay: the newest, the last that has passed a test, those from before a recent migration, and those with
-data that has shrunk since.`,
+--keep replaces the label skep.backup.keep for this run, and also lets the backups of the last day expire.
+These always stay: the newest, the last that has passed a test, those from before a recent migration, and
+those with data that has shrunk since.`,
 		Example: `  skep backup prune --keep 3d
   skep backup prune shop_db --keep 7d,4w`,
 		Args: cmdutil.Args(0, -1),
