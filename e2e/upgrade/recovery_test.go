@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -41,6 +42,10 @@ func TestUpgradeOfRecoveredSwarm(t *testing.T) {
 		compose = `{name: shop, services: {web: {build: app, command: [serve], deploy: {update_config: {monitor: 100ms}}}}}`
 		count   = "docker images --format '{{.Repository}}:{{.Tag}}' | grep -cx shop-web:latest"
 	)
+	// The build of that release has no builder, so it gets the current one.
+	builder := t.TempDir()
+	harness.Run(t, "ln", "-s", filepath.Join(filepath.Dir(harness.SkepBinary(t)), "skep-buildkit"), builder)
+	t.Setenv("PATH", os.Getenv("PATH")+":"+builder)
 	lost := newSwarm(t, old, 1, 0)
 	lost.LoadImages(t)
 	(&harness.Example{Swarm: lost.Swarm, Dir: dir}).Sh(t, withClient(old, fmt.Sprintf(`mkdir app target; echo '%s' >compose.yaml
