@@ -45,8 +45,8 @@ func (b *backup) shortPause(ctx context.Context, first firstPass, isRetry bool) 
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", errNoImage, err)
 	}
-	limit := b.pauseLimit(max(estimate, first.took))
-	if estimate > limit && !b.isModeWritten() {
+	limit, fits := b.pauseLimit(first.took, estimate)
+	if !fits {
 		return 0, fmt.Errorf("%w: that would take about %s", errNoImage, estimate.Round(time.Second))
 	}
 	if err := b.capture(ctx, image, limit); err != nil || image.Unchanged() && first.complete && !isRetry {

@@ -66,15 +66,18 @@ func (p firstPass) estimate(read, changed int64) time.Duration {
 	return overhead + time.Duration(min(float64(p.took-overhead)*float64(changed)/float64(max(read, minRead)), math.MaxInt64/8))
 }
 
-// pauseLimit bounds a pause whose work is expected to take some time. If the leader has set no limit, it only guards
-// against a target or a disk that stops answering.
-func (b *backup) pauseLimit(expected time.Duration) time.Duration {
+// pauseLimit returns the limit of a pause, and whether one with an estimate may begin. If the leader has set no
+// limit, it follows from the time of the first pass. A mode that a label has chosen always runs, and gets the time
+// that it needs.
+func (b *backup) pauseLimit(firstPass, estimate time.Duration) (limit time.Duration, fits bool) {
+	isModeWritten, expected := b.order.GetLabels()[backups.ModeLabel] != "", firstPass
+	if isModeWritten {
+		expected = max(firstPass, estimate)
+	}
 	ordered := time.Duration(b.order.GetPauseLimitMillis()) * time.Millisecond
-	return cmp.Or(ordered, min(time.Minute+3*expected, holdLimit).Round(time.Second))
+	limit = cmp.Or(ordered, min(time.Minute+3*expected, holdLimit).Round(time.Second))
+	return limit, isModeWritten || estimate <= limit
 }
-
-// isModeWritten reports whether a label has chosen the mode, which then runs whatever the estimate.
-func (b *backup) isModeWritten() bool { return b.order.GetLabels()[backups.ModeLabel] != "" }
 
 // whilePaused stores the places as they are during a pause of their containers.
 //
@@ -116,9 +119,9 @@ func (b *backup) longPause(ctx context.Context, first firstPass, atLeast time.Du
 		return err
 	}
 	estimate := max(atLeast, first.estimate(read.Bytes, changed.Bytes))
-	limit := b.pauseLimit(max(estimate, first.took))
+	limit, fits := b.pauseLimit(first.took, estimate)
 	pauses := slices.ContainsFunc(writers, func(c *container.InspectResponse) bool { return c.State.Running })
-	if pauses && estimate > limit && !b.isModeWritten() {
+	if pauses && !fits {
 		return pauseError{isExtensible: true, what: fmt.Sprintf("the service was not paused to store %s of changed files, because that "+
 			"would take about %s, and the limit is %s (%v)", units.HumanSize(float64(changed.Bytes)), estimate.Round(time.Second), limit, reason)}
 	}
@@ -142,5 +145,5 @@ func (b *backup) pause(ctx context.Context, limit time.Duration, read func(conte
 	if interrupted, ok := errors.AsType[*restic.InterruptedError](failure); ok && interrupted.Message != "" {
 		what += " (restic reported: " + interrupted.Message + ")"
 	}
-	return pauseError{what: what, isExtensible: b.order.GetPauseLimitMillis() > 0}
+	return pauseError{what: what, isExtensible: b.order.GetLabels()[backups.ModeLabel] == ""}
 }

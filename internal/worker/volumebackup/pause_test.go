@@ -172,6 +172,17 @@ func TestEstimate(t *testing.T) {
 	}
 }
 
+func TestOnlyAWrittenModeExtendsTheLimit(t *testing.T) {
+	b := &backup{order: newOrder()}
+	if limit, fits := b.pauseLimit(10*time.Second, 5*time.Minute); limit != 90*time.Second || fits {
+		t.Errorf("with only a schedule, the limit is %s, and the pause fits: %t", limit, fits)
+	}
+	b.order.Labels[backups.ModeLabel] = string(backups.Pause)
+	if limit, fits := b.pauseLimit(10*time.Second, 2*time.Hour); limit != holdLimit || !fits {
+		t.Errorf("with a mode, the limit is %s, and the pause fits: %t", limit, fits)
+	}
+}
+
 func TestPauseAtItsLimitHasResticsMessage(t *testing.T) {
 	slow.Skip(t)
 	c, e := newCall(t, 1)

@@ -78,5 +78,6 @@ func (b *backup) captureAll(ctx context.Context, dir string) (*treecopy.Image, e
 	if err != nil {
 		return nil, err
 	}
-	return image, b.capture(ctx, image, b.pauseLimit(0))
+	limit, _ := b.pauseLimit(0, 0) // it always fits
+	return image, b.capture(ctx, image, limit)
 }
