@@ -77,7 +77,8 @@ func (b *backup) dropIncomplete(ctx context.Context, all []backups.Snapshot) (ke
 	return kept
 }
 
-// sizeTags returns the tags with the sizes of the places, which guard against their shrinking.
+// sizeTags returns the tags with the sizes of the places, which guard against their shrinking. One that is missing has
+// shrunk to nothing.
 func (b *backup) sizeTags(ctx context.Context) (tags []string, _ error) {
 	if b.config.Mode == backups.Dump {
 		return nil, nil
@@ -85,7 +86,7 @@ func (b *backup) sizeTags(ctx context.Context) (tags []string, _ error) {
 	reports, err := b.Measure(ctx, b.order)
 	for _, r := range reports {
 		switch {
-		case r.GetOmission() != skepv1.PlaceReport_NONE:
+		case r.GetOmission() == skepv1.PlaceReport_NO_DATA:
 		case slices.Contains(b.order.GetUnguarded(), r.GetName()):
 			tags = append(tags, backups.SizeTag(r.GetName(), 0))
 		default:
@@ -123,11 +124,9 @@ func (b *backup) prune(ctx context.Context, earlier, all []backups.Snapshot) (*s
 // the new backup.
 func (b *backup) expired(all []backups.Snapshot, list []*skepv1.VolumeBackup) (ids []string, warning string) {
 	own := backups.In(slices.DeleteFunc(slices.Clone(all), func(s backups.Snapshot) bool { return !b.owns(s) }))
-	for _, other := range own {
-		if other.GetTime().AsTime().After(list[len(list)-1].GetTime().AsTime()) {
-			return nil, fmt.Sprintf("backup %.8s is dated later than the newest, so no backup is deleted: check the clocks of the nodes",
-				other.GetSnapshot())
-		}
+	if later := backups.DatedLater(own); later != nil {
+		return nil, fmt.Sprintf("backup %.8s is dated later than the newest, so no backup is deleted: check the clocks of the nodes",
+			later.GetSnapshot())
 	}
 	retention := backups.Retention{Keep: b.config.Keep, Within: backups.Recent, Pinned: append(b.order.GetKept(), b.order.GetTested())}
 	for _, expired := range retention.Expired(own) {
