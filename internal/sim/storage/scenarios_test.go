@@ -566,6 +566,6 @@ func TestLostNode(t *testing.T) {
 func TestBackupLacksVolume(t *testing.T) {
 	scenario(t, "no task has started on it", func(u *user) {
 		u.deploy(serviceSpec("db", 0, map[string]string{volumespec.BackupLabel: hourly}, "data", "logs"))
-		u.wantStatus("volume logs of db.1 is not backed up until a task has started on it on node n1")
+		u.wantStatus("volume logs of service db is not backed up until a task has started on it on node n1")
 	})
 }

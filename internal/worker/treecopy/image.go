@@ -138,6 +138,9 @@ func (m *Image) copyTree(ctx context.Context, t *imageTree, changed map[string]b
 		}
 		to := filepath.Join(t.copy, f.Path)
 		if !changed[f.Path] && (f.Is(unix.S_IFDIR) || f.Is(unix.S_IFREG)) {
+			if m.since.at.IsZero() { // the image is to be whole, and a writer that is not paused has added this
+				return errChanged
+			}
 			t.shared[f.Path] = inode{f.Stat.Dev, f.Stat.Ino}
 			if err := createEntry(f, to, nil); err != nil {
 				return err

@@ -86,7 +86,8 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	earlier = b.dropIncomplete(ctx, earlier)
 	all, err := b.makeBackup(ctx, earlier)
 	if _, isPause := errors.AsType[pauseError](err); isPause {
-		return &skepv1.VolumeReply{PauseFailure: err.Error(), Repaired: order.GetRepair(), Places: reports}, nil
+		// With places, a leader of 1.2.0 would take the reply for a success.
+		return &skepv1.VolumeReply{PauseFailure: err.Error(), Repaired: order.GetRepair()}, nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -192,13 +193,12 @@ func (b *backup) copyFiles(ctx context.Context, earlier []backups.Snapshot) erro
 		return err
 	}
 	b.tags = append(b.tags, checkpointTag+"="+strconv.FormatInt(checkpoint.Time().Unix(), 10))
-	began := time.Now()
-	err = b.pass(ctx)
-	if err != nil && (b.snapshot == "" || !errors.Is(err, restic.ErrIncomplete)) { // files in use may vanish
+	first, err := b.livePass(ctx, checkpoint)
+	if err != nil {
 		return err
 	}
 	if b.config.Mode == backups.Pause {
-		return b.whilePaused(ctx, firstPass{checkpoint: checkpoint, files: b.files, took: time.Since(began), complete: err == nil})
+		return b.whilePaused(ctx, first)
 	}
 	if _, err := b.touch(ctx, checkpoint); err != nil {
 		return err
@@ -286,12 +286,17 @@ func (b *backup) dump(ctx context.Context) error {
 		_ = in.Close() // it never fails
 	}()
 	stream := bufio.NewReader(out)
-	silence := time.AfterFunc(b.repo.StallTimeout, func() { _ = out.Close() }) // it never fails
+	limit := b.repo.StallTimeout
+	if b.isModeWritten() { // the command may write a file first
+		limit = day
+	}
+	silence := time.AfterFunc(limit, func() { _ = out.Close() }) // it never fails
 	_, err = stream.Peek(1)
 	if !silence.Stop() {
 		cancel()
 		<-done // it fails because of that
-		return fmt.Errorf("the dump command has printed nothing for %s: check whether it waits for a lock or for input", b.repo.StallTimeout)
+		return fmt.Errorf("the dump command has printed nothing for %s: check whether it waits for a lock or for input. "+
+			"To allow it a day, set the label %s to dump", limit, backups.ModeLabel)
 	}
 	if err != nil {
 		return cmp.Or(<-done, errors.New("the dump command printed nothing: it must write the dump to its standard output"))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
@@ -58,6 +59,8 @@ type firstPass struct {
 	took       time.Duration
 	// complete is false if files have vanished.
 	complete bool
+	// isRepeated is set if it has followed another.
+	isRepeated bool
 }
 
 // estimate returns how long a pass takes that reads changed bytes, given those that the first pass has read.
@@ -121,7 +124,15 @@ func (b *backup) longPause(ctx context.Context, first firstPass, atLeast time.Du
 	estimate := max(atLeast, first.estimate(read.Bytes, changed.Bytes))
 	limit, fits := b.pauseLimit(first.took, estimate)
 	pauses := slices.ContainsFunc(writers, func(c *container.InspectResponse) bool { return c.State.Running })
-	if pauses && !fits {
+	isTooLong := pauses && !fits
+	if isTooLong && !first.isRepeated && atLeast == 0 {
+		repeated, err := b.repeatPass(ctx, first)
+		if err != nil {
+			return err
+		}
+		return b.longPause(ctx, repeated, 0, reason)
+	}
+	if isTooLong {
 		return pauseError{isExtensible: true, what: fmt.Sprintf("the service was not paused to store %s of changed files, because that "+
 			"would take about %s, and the limit is %s (%v)", units.HumanSize(float64(changed.Bytes)), estimate.Round(time.Second), limit, reason)}
 	}
@@ -129,6 +140,36 @@ func (b *backup) longPause(ctx context.Context, first firstPass, atLeast time.Du
 		return err
 	}
 	return b.withHooks(ctx, func(ctx context.Context) error { return b.pause(ctx, limit, b.pass) })
+}
+
+// repeatPass makes another pass while the containers run. The first may have spent most of its time on uploading the
+// changes of a day, and then says little about the time for reading the same files again.
+func (b *backup) repeatPass(ctx context.Context, first firstPass) (firstPass, error) {
+	if _, err := b.touch(ctx, first.checkpoint); err != nil {
+		return first, err
+	}
+	if err := backoff.Sleep(ctx, treecopy.SettleTime); err != nil {
+		return first, err
+	}
+	checkpoint, err := b.newCheckpoint()
+	if err != nil {
+		return first, err
+	}
+	b.parentCheckpoint = first.checkpoint
+	repeated, err := b.livePass(ctx, checkpoint)
+	repeated.isRepeated = true
+	return repeated, err
+}
+
+// livePass makes a pass while the containers run, after a checkpoint.
+func (b *backup) livePass(ctx context.Context, checkpoint treecopy.Checkpoint) (firstPass, error) {
+	began := time.Now()
+	err := b.pass(ctx)
+	pass := firstPass{checkpoint: checkpoint, files: b.files, took: time.Since(began), complete: err == nil}
+	if b.snapshot != "" && errors.Is(err, restic.ErrIncomplete) { // files in use may vanish
+		return pass, nil
+	}
+	return pass, err
 }
 
 // pause calls read while no container writes to the places.

@@ -104,3 +104,22 @@ func TestDirectoryWithManyFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingDirectoryHasShrunk(t *testing.T) {
+	slow.Skip(t)
+	c, _ := newCall(t, 1)
+	dir := filepath.Join(t.TempDir(), "uploads")
+	must(t, os.Mkdir(dir, 0o700))
+	must(t, os.WriteFile(filepath.Join(dir, "photo"), make([]byte, 2_000_000), 0o600))
+	for _, want := range []string{"", "less than a tenth"} {
+		reply, err := c.Backup(t.Context(), &skepv1.BackupOrder{
+			Volumes: []*skepv1.TransferredVolume{{Name: "data"}}, Places: []*skepv1.PlaceOrder{{Name: dir}},
+			Labels: map[string]string{volumespec.BackupLabel: "@daily"}, Swarm: "own",
+		}, nil)
+		must(t, err)
+		if got := reply.GetWarning(); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("the warning is %q, want %q", got, want)
+		}
+		must(t, os.RemoveAll(dir))
+	}
+}

@@ -103,7 +103,8 @@ func (c *Call) Unpack(ctx context.Context, snapshot string, size uint64) (string
 	return dir, c.repo.Restore(ctx, snapshot, dir)
 }
 
-// Dump writes the dump that a backup holds.
+// Dump writes the dump that a backup holds, however long its reader takes.
 func (c *Call) Dump(ctx context.Context, snapshot string, to io.Writer) error {
+	c.repo.StallTimeout = 0
 	return c.repo.Dump(ctx, snapshot, "/"+dumpFile, to)
 }

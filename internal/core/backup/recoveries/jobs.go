@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -38,7 +39,7 @@ func stackOf(service *api.Service) string {
 }
 
 // awaitsStart reports whether a service from before a recovery should have a task, and none has run since. One that has
-// failed counts, so that a later crash stops no schedule.
+// failed or cannot start counts, so that a broken service stops no schedule.
 func awaitsStart(s *store.Snapshot, service *api.Service, began time.Time) (awaits bool) {
 	if service.GetMeta().GetCreatedAt().AsTime().After(began) {
 		return false
@@ -48,6 +49,12 @@ func awaitsStart(s *store.Snapshot, service *api.Service, began time.Time) (awai
 		runs := state == api.TaskState_RUNNING && model.NodeReady(s.Node(t.GetNodeId()))
 		hasEnded := state == api.TaskState_COMPLETE || state == api.TaskState_FAILED || state == api.TaskState_SHUTDOWN
 		if runs || hasEnded && t.GetStatus().GetContainer().GetContainerId() != "" && model.StatusTime(t).After(began) {
+			return false
+		}
+		isRejected := state == api.TaskState_REJECTED && model.StatusTime(t).After(began)
+		lacksNode := state == api.TaskState_PENDING && t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetErr() != "" &&
+			!reason.OfTask(t).Has(reason.VolumesHeld)
+		if isRejected || lacksNode {
 			return false
 		}
 		awaits = awaits || t.GetDesiredState() <= api.TaskState_RUNNING

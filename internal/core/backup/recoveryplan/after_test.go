@@ -75,7 +75,9 @@ func TestEarlierImages(t *testing.T) {
 	}
 	s := changed(t, store.Empty(), func(tx *store.Tx) error {
 		web := &api.Service{Id: "web", Spec: spec("web:latest@sha256:2"), PreviousSpec: spec("web:latest@sha256:1")}
-		return errors.Join(tx.Create(newServer()), tx.Create(web),
+		unpinned := spec("web:latest")
+		unpinned.Annotations = &api.Annotations{Name: "unpinned"}
+		return errors.Join(tx.Create(newServer()), tx.Create(web), tx.Create(&api.Service{Id: "unpinned", Spec: unpinned}),
 			keep(tx, "sha256:0", "lost"), keep(tx, "sha256:1", "lost"), keep(tx, "sha256:2", "lost"))
 	})
 	current := &skepv1.RecoveryImage{Name: "web:latest", Digest: "sha256:2"}

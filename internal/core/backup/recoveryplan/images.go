@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/release/history"
@@ -18,9 +19,12 @@ import (
 // deployments take the image with the tag for the newest build.
 func NameFor(s *store.Snapshot, image *skepv1.RecoveryImage) string {
 	name, repository := image.GetName(), imagecopies.WithoutTag(image.GetName())
+	isOfState := slices.ContainsFunc(recoveries.Get(s).GetImages(), func(i *skepv1.RecoveryImage) bool {
+		return i.GetName() == name && i.GetDigest() == image.GetDigest()
+	})
 	for service := range s.Services() {
 		refs := imagespec.ImagesOf(service.GetSpec().GetTask().GetContainer())
-		if slices.Contains(refs, name) || name != repository && slices.Contains(refs, name+"@"+image.GetDigest()) {
+		if isOfState && slices.Contains(refs, name) || name != repository && slices.Contains(refs, name+"@"+image.GetDigest()) {
 			return name
 		}
 	}

@@ -75,8 +75,9 @@ func volumeRevertCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Return to the copy that the last move or restore replaced, which is kept for a day. What was written
 since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.
 
-After several restores, each revert goes back by one, as far as the data from before the first. Further
-reverts return to the copies that these reverts have replaced, in the same order.`,
+While an earlier restore still has its copy, a second revert goes back to that instead, and so on as far as
+the data from before the first restore. Further reverts return to the copies that these reverts have
+replaced, in the same order.`,
 		Example: `  skep volume revert shop_data`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
