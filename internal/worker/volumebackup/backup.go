@@ -287,7 +287,7 @@ func (b *backup) dump(ctx context.Context) error {
 	}()
 	stream := bufio.NewReader(out)
 	limit := b.repo.StallTimeout
-	if b.isModeWritten() { // the command may write a file first
+	if b.order.GetLabels()[backups.ModeLabel] != "" { // the command may write a file first
 		limit = day
 	}
 	silence := time.AfterFunc(limit, func() { _ = out.Close() }) // it never fails

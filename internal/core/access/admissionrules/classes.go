@@ -132,7 +132,8 @@ func labelClasses() classes {
 		Harmless: `
 			stay move fence run-once notify min-ready rebalance canary rollback follow deploy-defaults relabel mesh.source closed reach
 			import import.stopped import.socket import.trial adopted adopted.image
-			backup backup.zone backup.to backup.keep backup.mode backup.dump backup.test backup.include backup.exclude backup.before-deploy
+			backup backup.zone backup.to backup.keep backup.mode backup.dump backup.test backup.include backup.exclude
+			backup.before-deploy backup.test-interval
 			standby standby.pause kept-files
 			schedule schedule.zone schedule.overlap schedule.late schedule.timeout
 			https.backend https.strip https.allow https.allow.paths https.users.paths https.users.forward https.users.preflight

@@ -35,22 +35,26 @@ func TestPlacesKeepTheirSeries(t *testing.T) {
 			[]string{"a_web up:/up", "a_worker up:/up skep.backup=@daily"}, statuses{seriesWith("all", "a_web", 1, "up")}, []string{"all/a_web.1: up"},
 		},
 		"the first writer has more data": {
-			[]string{"a_web up:/up own:/own", "a_worker up:/up skep.backup=@daily"}, statuses{seriesWith("all", "a_web", 1, "up", "own")},
+			[]string{"a_web up:/up own:/own", "a_worker up:/up skep.backup=@daily"},
+			statuses{seriesWith("all", "a_web", 1, "up", "own")},
 			[]string{"volumes/a_worker.1: up", "all/a_web.1: own"},
 		},
 		"both writers get one": {
-			[]string{"a_web up:/up skep.backup.keep=9d", "a_worker up:/up skep.backup.keep=9d"}, statuses{seriesWith("all", "a_web", 1, "up")},
+			[]string{"a_web up:/up skep.backup.keep=9d", "a_worker up:/up skep.backup.keep=9d"},
+			statuses{seriesWith("all", "a_web", 1, "up")},
 			[]string{"all/a_web.1: up"},
 		},
 		"the writer is of another stack": {
 			[]string{"a_web up:/up", "b_web up:/up skep.backup=@daily"}, statuses{seriesWith("all", "a_web", 1, "up")}, []string{"volumes/b_web.1: up"},
 		},
 		"a dump takes the repository of the labels": {
-			[]string{"a_db data:/data skep.backup.dump=dump"}, statuses{seriesWith("volumes", "a_db", 1, "data")},
+			[]string{"a_db data:/data skep.backup.dump=dump"},
+			statuses{seriesWith("volumes", "a_db", 1, "data")},
 			[]string{"volumes/a_db.1: dump", "all/a_db.1: data"},
 		},
 		"a label has begun a second series before the upgrade": {
-			[]string{"a_db data:/data skep.backup.keep=1d"}, statuses{seriesWith("all", "a_db", 1, "data"), seriesWith("volumes", "a_db", 2, "data")},
+			[]string{"a_db data:/data skep.backup.keep=1d"},
+			statuses{seriesWith("all", "a_db", 1, "data"), seriesWith("volumes", "a_db", 2, "data")},
 			[]string{"volumes/a_db.1: data", "volumes/a_db.1 supersedes all/a_db.1"},
 		},
 		"a removed service is not superseded": {

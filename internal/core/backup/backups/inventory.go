@@ -29,7 +29,7 @@ type Inventory struct {
 
 	uses  []*use
 	slots []*Slot
-	// unstarted are the volumes that a slot has begun to mount, and that no task of it has started on yet.
+	// unstarted are the places that a slot mounts, and that no task of it has started on yet.
 	unstarted []*use
 	// usesAt has the uses of each location.
 	usesAt map[location][]*use
@@ -178,9 +178,11 @@ func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
 	}
 	if len(added) == 0 {
 		inv.uses = append(inv.uses, &template)
-	} else {
-		inv.unstarted = append(inv.unstarted, unstarted...)
 	}
+	if len(added)+len(unstarted) == 0 {
+		unstarted = append(unstarted, &template)
+	}
+	inv.unstarted = append(inv.unstarted, unstarted...)
 }
 
 // addGap adds a volume that its node cannot back up.
@@ -212,6 +214,8 @@ func (inv *Inventory) addDirectory(u *use) {
 	} else if record != nil {
 		u.record, u.NodeId, u.Hostname = record, record.GetCurrent().GetNodeId(), record.GetCurrent().GetHostname()
 		inv.checkNode(u)
+	} else {
+		inv.unstarted = append(inv.unstarted, u)
 	}
 	inv.uses = append(inv.uses, u)
 }
@@ -279,16 +283,13 @@ func (inv *Inventory) Uncovered(service string) []*skepv1.Place {
 // Unstarted returns the places that the labels of a service ask for, and that are not stored until a task has started on
 // them.
 func (inv *Inventory) Unstarted() (list []*skepv1.Place) {
-	for _, u := range slices.Concat(inv.uses, inv.unstarted) {
-		if u.hasOwn && u.awaitsTask() && inv.sees(u.owner) {
+	for _, u := range inv.unstarted {
+		isMeant := u.GetCoverage() == skepv1.Place_COVERED || u.dumps() && !u.GetProblem()
+		if u.hasOwn && isMeant && inv.sees(u.owner) {
 			list = append(list, u.Place)
 		}
 	}
 	return list
-}
-
-func (u *use) awaitsTask() bool {
-	return u.record == nil && !u.GetProblem() && (u.GetCoverage() == skepv1.Place_COVERED || u.dumps() && u.GetKind() == skepv1.Place_VOLUME)
 }
 
 // AwaitsTask reports whether a service has a place that is meant to be stored, and on which no task has started.
