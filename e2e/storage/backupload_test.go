@@ -125,11 +125,11 @@ func cpuTime(t *testing.T, pid int) (own, children time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var user, system, childUser, childSystem time.Duration
+	var user, system, childUser, childSystem int64
 	if _, err := fmt.Sscan(strings.Join(strings.Fields(string(stat))[13:], " "), &user, &system, &childUser, &childSystem); err != nil {
 		t.Fatal(err)
 	}
-	return (user + system) * tick, (childUser + childSystem) * tick
+	return time.Duration(user+system) * tick, time.Duration(childUser+childSystem) * tick
 }
 
 // TestCostOfSmallBackups measures the CPU time of the daemon and of restic for 30 small volumes that have not changed.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
 )
 
 // TestOldServerReturns lets a server that was given up make backups beside the swarm that has replaced it.
@@ -139,4 +140,34 @@ volumes: {pub: , db: , queue: , index: }
 	next.CreateService(t, next.m, "shop_app", []string{"--mount", "source=shop_db,target=/db", "--label", "skep.backup=" + yearly})
 	next.must(t, "volume backup shop_app", "succeeded")
 	next.refused(t, "volume restore shop_app", "may lack the data of another swarm")
+}
+
+// TestRecoveryWithEmptiedDirectory restores an older backup of one directory during a recovery, and then loses that server too.
+func TestRecoveryWithEmptiedDirectory(t *testing.T) {
+	s := newLostSwarm(t, 0)
+	s.LoadImages(t)
+	s.Sh(t, `mkdir target uploads files; seq 300000 >uploads/photo; echo text >files/one; cat >compose.yaml <<END
+x-s: &s {image: `+testimage.V1+`, command: [serve]}
+services:
+  app: {<<: *s, volumes: ["db:/db"]}
+  web: {<<: *s, volumes: ["db:/db", "$PWD/uploads:/uploads", "$PWD/files:/files"]}
+volumes: {db: }
+END
+		skep deploy --name shop --resolve-image never
+		skep volume target add nas $PWD/target -o key --all; skep backup now
+		rm uploads/photo; skep exec shop_web sh -c 'echo newest >/db/rows'; skep backup now`)
+	const recovery = "skep backup restore --from $PWD/target -i key --alone --yes"
+	lose := func() {
+		s.lose(t, []string{"m1"}, func() { harness.Run(t, "rm", "-r", s.Dir+"/uploads", s.Dir+"/files") })
+	}
+
+	lose()
+	s.wantFailure(t, recovery, "less than a tenth")
+	s.Sh(t, `skep volume restore $PWD/uploads --yes --backup "$(skep volume backups shop_web | awk 'NR == 2 {print $1}')"`)
+	s.want(t, recovery, `^shop_web +running`)
+	s.want(t, "skep exec shop_web sh -c 'cat /db/rows /files/one; tail -n1 /uploads/photo'", "^newest", "^text", "^300000")
+	s.want(t, recovery+" --plan", "This swarm was recovered")
+
+	lose()
+	s.want(t, recovery+" --plan", `/files +shop_web +m1 +[0-9a-f]{8},`)
 }

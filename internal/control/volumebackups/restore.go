@@ -97,6 +97,11 @@ func (r *restoration) copy(ctx context.Context) (*skepv1.VolumeTransfer, error) 
 		return nil, model.Errorf(model.Invalid, "the backup has the volumes %s: name the one to restore as %s",
 			strings.Join(names, ", "), r.req.GetAs())
 	}
+	others := slices.DeleteFunc(r.stored(r.subject.Directories), func(dir string) bool { return dir == names[0] })
+	if len(others) > 0 && name != names[0] {
+		r.warnings = append(r.warnings, fmt.Sprintf("only %s is restored. The backup also has %s: name each to restore it into a volume",
+			names[0], strings.Join(others, ", ")))
+	}
 	err := cmp.Or(volumes.CheckName(r.req.GetAs()), r.inScope("volume", r.req.GetAs()), r.checkSource(ctx, names[0]))
 	if err == nil && !backups.IsDirectory(names[0]) {
 		err = volumes.CheckName(names[0])
@@ -190,15 +195,18 @@ func (r *restoration) ownVolumes() ([]string, error) {
 
 // add adds a place to an order, if it has a backup.
 func (r *restoration) add(ctx context.Context, o *restores.Order, name string, isLost bool) (err error) {
-	p := restores.Place{Name: name, Backup: r.locator}
-	if !backups.Contains(r.backup, name) {
-		if p.Backup, err = r.search(ctx, o.Slots, name); err != nil {
-			return err
-		}
-	} else if asked := r.req.GetBackup(); asked.GetSnapshot() == "" && asked.GetAt() == nil { // the user may have named another place
-		if _, err := r.choose(&skepv1.BackupSelector{Name: name}); err != nil {
-			return err
-		}
+	p, asked := restores.Place{Name: name, Backup: r.locator}, r.req.GetBackup()
+	isNewest := asked.GetSnapshot() == "" && asked.GetAt() == nil
+	switch {
+	case !isNewest && backups.IsDirectory(r.subject.Place) && name != r.subject.Place && isLost: // only the directory is to go back
+		p.Backup, err = r.search(ctx, o.Slots, name, nil)
+	case !backups.Contains(r.backup, name):
+		p.Backup, err = r.search(ctx, o.Slots, name, asked)
+	case isNewest: // it may have shrunk, although the place that the user has named has not
+		_, err = r.choose(&skepv1.BackupSelector{Name: name})
+	}
+	if err != nil {
+		return err
 	}
 	if !backups.IsDirectory(name) {
 		if p.Backup == nil && !r.isExcluded(name) { // the mover refuses to leave it behind
@@ -246,9 +254,11 @@ func (r *restoration) isExcluded(name string) bool {
 	return len(uses) > 0 && !slices.ContainsFunc(uses, func(p *skepv1.Place) bool { return p.GetCoverage() != skepv1.Place_EXCLUDED })
 }
 
-// search returns the backup of a place of some slots that the selected one lacks, or nil. It is the newest, or the
-// nearest in time to a backup that the user has named.
-func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place string) (*skepv1.BackupLocator, error) {
+// search returns a backup of a place of some slots, or nil. It is the newest, or the nearest in time to the one that asked
+// names, which may be nil.
+func (r *restoration) search(
+	ctx context.Context, slots []*skepv1.Slot, place string, asked *skepv1.BackupSelector,
+) (*skepv1.BackupLocator, error) {
 	var series []backups.Series
 	for _, status := range restores.Holding(r.state, r.GetSlot(), []string{place}) {
 		series = append(series, backups.SeriesOf(status))
@@ -258,6 +268,9 @@ func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place st
 			series = append(series, backups.OwnSeries(slot), backups.Series{Service: slot.GetService(), Slot: slot.GetSlot(), All: true})
 		}
 	}
+	if backups.Contains(r.backup, place) {
+		series = append(series, r.series)
+	}
 	var found []*listing
 	for _, one := range series {
 		l, err := r.listed(ctx, one)
@@ -266,7 +279,6 @@ func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place st
 		}
 		found = append(found, l.only(place))
 	}
-	asked := r.req.GetBackup()
 	selector := &skepv1.BackupSelector{Name: place, At: asked.GetAt()}
 	l := newest(found, selector, func(*skepv1.VolumeBackup) bool { return true })
 	if l == nil {

@@ -180,7 +180,8 @@ func (c *Controller) addSwarm(
 		return nil, nil, err
 	}
 	owner := backups.OwnerOf(c.cfg.State.View())
-	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: backups.SwarmFile}, append(slices.Clone(tags), kind.Tag()+"="+owner.Name))
+	tags = append(slices.Clone(tags), kind.Tag()+"="+owner.Name)
+	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: backups.SwarmFile}, tags)
 	if err != nil {
 		return nil, nil, err
 	}

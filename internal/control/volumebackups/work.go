@@ -46,8 +46,8 @@ func (c *Controller) edit(tx *store.Tx, series backups.Series, change func(*skep
 	return backups.Put(tx, c.cfg.Random, status)
 }
 
-// work makes a backup or a test, and records its result unless it was interrupted. beingTested is the ID of the backup that
-// a test reads meanwhile, or "".
+// work makes a backup or a test, and records its result unless it was interrupted. beingTested is the ID of the backup
+// that a test reads meanwhile, or "".
 func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work, beingTested string) error {
 	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {

@@ -39,10 +39,12 @@ type InterruptedError struct {
 	Message string
 }
 
+// Error implements error.
 func (e *InterruptedError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("restic %s: %v: %s", e.command, e.cause, e.Message), ": ")
 }
 
+// Unwrap returns why the command was interrupted.
 func (e *InterruptedError) Unwrap() error { return e.cause }
 
 // command is one run of restic.

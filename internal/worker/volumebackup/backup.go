@@ -96,7 +96,8 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 		return nil, err
 	}
 	reply.PausedMillis, reply.Repaired, reply.Places = uint64(b.paused.Milliseconds()), order.GetRepair(), reports
-	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s backups.Snapshot) bool { return s.ID == order.GetLast() })
+	isLast := func(s backups.Snapshot) bool { return s.ID == order.GetLast() }
+	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, isLast)
 	return reply, nil
 }
 
@@ -294,7 +295,7 @@ func (b *backup) dump(ctx context.Context) error {
 	_, err = stream.Peek(1)
 	if !silence.Stop() {
 		cancel()
-		<-done // it fails because of that
+		_, _ = out.Close(), <-done // it fails because of that
 		return fmt.Errorf("the dump command has printed nothing for %s: check whether it waits for a lock or for input. "+
 			"To allow it a day, set the label %s to dump", limit, backups.ModeLabel)
 	}

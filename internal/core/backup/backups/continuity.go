@@ -92,8 +92,8 @@ func (inv *Inventory) Continues(series Series) bool {
 	return slices.ContainsFunc(inv.slots, func(slot *Slot) bool { return slot.series == series })
 }
 
-// Superseded returns the status of each series that has ended, and whose places a slot stores in its stead. The series of a
-// removed service is never among them.
+// Superseded returns the status of each series that has ended, and whose places a slot stores in its stead. The series of
+// a removed service is never among them.
 func (inv *Inventory) Superseded(by Slot) []*skepv1.BackupStatus {
 	if by.Config.Mode == Dump {
 		return nil

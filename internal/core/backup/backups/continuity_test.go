@@ -14,8 +14,8 @@ import (
 )
 
 // seriesWith returns the status of a series whose last backup, from a day, has some volumes.
-func seriesWith(dir, service string, days time.Duration, volumes ...string) *skepv1.BackupStatus {
-	status := statusOfAll(service, &skepv1.BackupResult{StartedAt: timestamppb.New(at(days * day)), Volumes: volumes})
+func seriesWith(dir, service string, days int, volumes ...string) *skepv1.BackupStatus {
+	status := statusOfAll(service, &skepv1.BackupResult{StartedAt: timestamppb.New(at(time.Duration(days) * day)), Volumes: volumes})
 	status.All = dir == "all"
 	return status
 }

@@ -47,7 +47,9 @@ const (
 func (s Slot) Enrolled(clock time.Time) *skepv1.BackupStatus {
 	status := model.Clone(s.Status)
 	if s.Status.GetTarget() != s.Target.GetName() {
-		status = &skepv1.BackupStatus{Slot: volumes.SlotOf(s.series), All: s.series.All, Target: s.Target.GetName(), Since: timestamppb.New(clock)}
+		status = &skepv1.BackupStatus{
+			Slot: volumes.SlotOf(s.series), All: s.series.All, Target: s.Target.GetName(), Since: timestamppb.New(clock),
+		}
 	} else {
 		status.ScheduleSince = s.scheduleSince(clock)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
@@ -38,6 +39,9 @@ func (inv *Inventory) siteOf(service *api.Service) (record *skepv1.SlotVolumes, 
 	}
 	if nodeID == "" {
 		return nil, false
+	}
+	if inv.s.Node(nodeID) == nil && model.IsJob(service.GetSpec()) && recoveries.Get(inv.s) != nil {
+		return nil, false // it has not run since the recovery, so its directories are where their other users have them
 	}
 	for _, record := range volumes.Replicas(inv.s, model.NameOf(service)) {
 		if record.GetCurrent().GetNodeId() == nodeID {

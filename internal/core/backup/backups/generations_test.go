@@ -88,11 +88,11 @@ func TestStatesOfOtherGenerationsStay(t *testing.T) {
 	old := swarmWith(t, true, nil)
 	next := recovered(t, old, 3*day-time.Hour)
 	var all []backups.Snapshot
-	for n := range time.Duration(10) {
+	for n := range 10 {
 		for _, by := range []*store.Snapshot{old, next} {
 			if by == old || n >= 3 {
 				tags := []string{backups.Extra.Tag() + "=" + backups.OwnerOf(by).Name}
-				all = append(all, backups.Snapshot{ID: fmt.Sprintf("%t-%d", by == old, n), Time: at(n * day), Tags: tags})
+				all = append(all, backups.Snapshot{ID: fmt.Sprintf("%t-%d", by == old, n), Time: at(time.Duration(n) * day), Tags: tags})
 			}
 		}
 	}

@@ -26,9 +26,9 @@ func (s Slot) Queue(owners teams.Owners, work Work) Queue {
 	return Queue{owners.Tenant(s.Record.GetService()), s.Record.GetCurrent().GetNodeId(), work == Test}
 }
 
-// SortByTurn sorts slots by when their backups became due, so that a frequent backup does not starve the others of its node.
-// Requested ones come first. Among equals, volumes precede directories: a database is more often in a volume, and should
-// refer to no file that the backups lack.
+// SortByTurn sorts slots by when their backups became due, so that a frequent backup does not starve the others of its
+// node. Requested ones come first. Among equals, volumes precede directories: a database is more often in a volume, and
+// should refer to no file that the backups lack.
 func SortByTurn(slots []Slot, clock time.Time) {
 	due := map[Series]time.Time{}
 	for _, slot := range slots {

@@ -61,10 +61,20 @@ func isCandidate(s *store.Snapshot, r *skepv1.Recovery, p *skepv1.RecoveryPlace,
 		return true
 	}
 	if nodeID := nodeOf(s, r, series); nodeID != "" && p.GetNodeId() != "" {
-		return nodeID == p.GetNodeId()
+		return nodeID == p.GetNodeId() || hasLeftBehind(s, r, p, series)
 	}
 	stack := stackOf(s, p.GetSlots()[0])
 	return stack != "" && stackname.Contains(stack, series.Service) && !recoveries.Lists(p, series.Service, 0)
+}
+
+// hasLeftBehind reports whether a series has a place that an earlier, unfinished recovery had yet to restore, when it had
+// already put the slot of the series on a new node. No other place may have that name.
+func hasLeftBehind(s *store.Snapshot, r *skepv1.Recovery, p *skepv1.RecoveryPlace, series backups.Series) bool {
+	wasPending := slices.ContainsFunc(recoveries.Get(s).GetPlaces(), func(o *skepv1.RecoveryPlace) bool {
+		return Key(o) == Key(p) && recoveries.IsPending(o)
+	})
+	hasNamesake := slices.ContainsFunc(r.GetPlaces(), func(o *skepv1.RecoveryPlace) bool { return o != p && o.GetName() == p.GetName() })
+	return wasPending && !hasNamesake && backups.Contains(series.Status(s).GetGood(), p.GetName())
 }
 
 // nodeOf returns the node on which the slot of a series had its data, or "".

@@ -2,6 +2,7 @@ package restores
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -30,6 +31,10 @@ func Check(
 			return nil, model.Errorf(model.Precondition, "%s, or select the backup with `%s`", text, a.selecting(b))
 		}
 		warnings = append(warnings, text)
+	}
+	if b.GetEarlierGeneration() {
+		warnings = append(warnings, fmt.Sprintf("backup %.8s is from a server that this swarm had replaced, and lacks this swarm's writes",
+			b.GetSnapshot()))
 	}
 	if b.GetSuperseded() {
 		text := a.superseded(b)

@@ -49,7 +49,15 @@ func (o Order) Transfer(s *store.Snapshot) (*skepv1.VolumeTransfer, error) {
 		return nil, model.Errorf(model.Invalid, "a restore needs a slot and a backup")
 	}
 	nodeOf := func(slot *skepv1.Slot) string { return transfers.Record(s.Whole(), slot).GetCurrent().GetNodeId() }
-	first := o.Slots[max(0, slices.IndexFunc(o.Slots, func(slot *skepv1.Slot) bool { return nodeOf(slot) != "" }))]
+	hasVolumes := func(slot *skepv1.Slot) bool {
+		return len(transfers.Record(s.Whole(), slot).GetCurrent().GetVolumes()) > 0
+	}
+	// A slot without volumes may have followed a new node with the name of the lost one, so it does not say where the data was.
+	at := slices.IndexFunc(o.Slots, hasVolumes)
+	if at < 0 {
+		at = max(0, slices.IndexFunc(o.Slots, func(slot *skepv1.Slot) bool { return nodeOf(slot) != "" }))
+	}
+	first := o.Slots[at]
 	t, err := transfers.New(s.Whole(), skepv1.VolumeTransfer_RESTORE, first)
 	if err != nil {
 		return nil, err
@@ -63,7 +71,7 @@ func (o Order) Transfer(s *store.Snapshot) (*skepv1.VolumeTransfer, error) {
 	holder := t.GetFromNodeId()
 	if len(t.GetDirectories()) > 0 {
 		for _, slot := range o.Slots { // transfers.Gather finds only those that share volumes
-			if slot != first && (nodeOf(slot) == t.GetFromNodeId() || t.GetFromLost() && nodeOf(slot) == "") {
+			if slot != first && (nodeOf(slot) == t.GetFromNodeId() || t.GetFromLost() && !hasVolumes(slot)) {
 				t.Slots = append(t.Slots, slot)
 			}
 		}

@@ -102,8 +102,8 @@ func (e *evaluation) unstartedRemarks() (list []*skepv1.Problem) {
 		if p.GetHostname() != "" {
 			where = " on node " + p.GetHostname()
 		}
-		list = append(list, remark(p.GetService(), problemcode.BackupOmitsVolume, "%s of service %s is not backed up until a task has started on it%s",
-			backups.Title(p), p.GetService(), where))
+		list = append(list, remark(p.GetService(), problemcode.BackupOmitsVolume,
+			"%s of service %s is not backed up until a task has started on it%s", backups.Title(p), p.GetService(), where))
 	}
 	return list
 }

@@ -38,6 +38,7 @@ func (w *world) replaceData(kind skepv1.VolumeTransfer_Kind, node string) *skepv
 // TestRevertsReachEveryCopy: after two restores, reverts only swapped the two restored copies.
 func TestRevertsReachEveryCopy(t *testing.T) {
 	// The first copy is 0, and each restore and move makes the next. want are those to which the reverts lead.
+	//nolint:dupword // steps repeat
 	for steps, want := range map[string]string{
 		"restore:n1 revert revert revert":                                     "0 1 0",
 		"restore:n1 restore:n1 revert revert revert revert revert":            "1 0 2 1 0",

@@ -49,7 +49,9 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	}
 	for _, slot := range t.GetSlots() {
 		c := volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent()
-		if c.GetNodeId() != t.GetFromNodeId() && (c != nil || !t.GetFromLost()) {
+		// A slot without volumes follows a new node with the name of the lost one, before its directories are restored there.
+		needsNoSource := c == nil || len(c.GetVolumes()) == 0 && c.GetNodeId() == t.GetToNodeId()
+		if c.GetNodeId() != t.GetFromNodeId() && (!needsNoSource || !t.GetFromLost()) {
 			return "the data of " + volumes.SlotName(slot) + " was released, or is on another node now"
 		}
 	}

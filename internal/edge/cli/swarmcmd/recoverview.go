@@ -18,9 +18,13 @@ const aliveWithin = time.Hour
 // printPlan lists what a recovery brings back, and what it does not. The warnings go to standard error, also with --json.
 func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 	r := plan.GetRecovery()
-	if plan.GetBegun() {
+	switch {
+	case plan.GetBegun() && recoveryplan.IsComplete(r):
+		a.Infof("This swarm was recovered from the target %s, with these backups. For what a recovery would bring back now, "+
+			"run this command on a server outside the swarm; `skep volume ls` lists the newest backups.", cmdutil.Ago(r.GetStartedAt().AsTime()))
+	case plan.GetBegun():
 		a.Infof("This swarm is being recovered from the target, with these backups.")
-	} else {
+	default:
 		a.Infof("Swarm %s with %s, as it was %s. Its backups have %s.", plan.GetSwarmId(), phrase.Plural(len(plan.GetServices()), "service"),
 			cmdutil.Ago(r.GetSavedAt().AsTime()), cmdutil.ByteSize(int64(recoveryplan.Bytes(r))))
 	}
