@@ -210,11 +210,13 @@ full-https: deps-full-https e2e-programs $(BIN)/oauth2proxy ## the HTTPS router 
 full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
-full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI (root)
-	SKEP_FULL=1 $(E2ETEST) -skip '^Test(WebApp|WordPress|LostServer.*)$$' ./e2e/storage
+RECOVERY_TESTS := LostServer.*|LifeAfterRecovery|OldServerReturns|RecoveryWith.*|BusyDatabaseOnSlowLink|CostOfSmallBackups
 
-full-recovery: deps-full-recovery e2e-programs ## lost servers that one command brings back, and its benchmark (root)
-	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^TestLostServer)' ./e2e/storage
+full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI (root)
+	SKEP_FULL=1 $(E2ETEST) -skip '^Test(WebApp|WordPress|$(RECOVERY_TESTS))$$' ./e2e/storage
+
+full-recovery: deps-full-recovery e2e-programs ## lost servers that one command brings back, and the benchmarks of backups (root)
+	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^Test($(RECOVERY_TESTS))$$)' ./e2e/storage
 
 full-ageing: deps-full-ageing e2e-programs ## 300 releases with built, loaded and pulled images on a disk of 2 GB (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestAgeing$$' ./e2e/images
