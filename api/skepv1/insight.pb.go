@@ -698,7 +698,9 @@ type Observations struct {
 	// The routes whose recent responses are mostly 5xx.
 	FailingRoutes []*FailingRoute `protobuf:"bytes,21,rep,name=failing_routes,json=failingRoutes,proto3" json:"failing_routes,omitempty"`
 	// The hosts that get no session, because another host has their identity.
-	Clones        []*ClonedNode `protobuf:"bytes,22,rep,name=clones,proto3" json:"clones,omitempty"`
+	Clones []*ClonedNode `protobuf:"bytes,22,rep,name=clones,proto3" json:"clones,omitempty"`
+	// Since when each node that is no longer awaited has been behind with its networks, by node ID.
+	LaggingNodes  map[string]*timestamppb.Timestamp `protobuf:"bytes,23,rep,name=lagging_nodes,json=laggingNodes,proto3" json:"lagging_nodes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -785,6 +787,13 @@ func (x *Observations) GetFailingRoutes() []*FailingRoute {
 func (x *Observations) GetClones() []*ClonedNode {
 	if x != nil {
 		return x.Clones
+	}
+	return nil
+}
+
+func (x *Observations) GetLaggingNodes() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.LaggingNodes
 	}
 	return nil
 }
@@ -2523,7 +2532,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x10KIND_VOLUME_FULL\x10\x05\x12\x16\n" +
 	"\x12KIND_DOCKER_WRITER\x10\x06\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
-	"\x0eObserveRequest\"\xbf\x06\n" +
+	"\x0eObserveRequest\"\xea\a\n" +
 	"\fObservations\x12<\n" +
 	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
 	"\n" +
@@ -2534,7 +2543,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	" \x01(\rR\x12managerRoundTripMs\x12<\n" +
 	"\ascaling\x18\x14 \x03(\v2\".skep.v1.Observations.ScalingEntryR\ascaling\x12<\n" +
 	"\x0efailing_routes\x18\x15 \x03(\v2\x15.skep.v1.FailingRouteR\rfailingRoutes\x12+\n" +
-	"\x06clones\x18\x16 \x03(\v2\x13.skep.v1.ClonedNodeR\x06clones\x1aO\n" +
+	"\x06clones\x18\x16 \x03(\v2\x13.skep.v1.ClonedNodeR\x06clones\x12L\n" +
+	"\rlagging_nodes\x18\x17 \x03(\v2'.skep.v1.Observations.LaggingNodesEntryR\flaggingNodes\x1aO\n" +
 	"\fReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +
@@ -2546,7 +2556,10 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aP\n" +
 	"\fScalingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\x1a[\n" +
+	"\x11LaggingNodesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"?\n" +
 	"\n" +
 	"ClonedNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -2732,7 +2745,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                     // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),               // 1: skep.v1.TaskFault.Kind
@@ -2768,79 +2781,82 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	nil,                               // 31: skep.v1.Observations.NodeSinceEntry
 	nil,                               // 32: skep.v1.Observations.TaskStoppedEntry
 	nil,                               // 33: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil),     // 34: google.protobuf.Timestamp
-	(*PathFault)(nil),                 // 35: skep.v1.PathFault
-	(*MemoryHolder)(nil),              // 36: skep.v1.MemoryHolder
-	(*Remedy)(nil),                    // 37: skep.v1.Remedy
-	(*ListRoutesRequest)(nil),         // 38: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),       // 39: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),        // 40: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),      // 41: skep.v1.ExplainRouteResponse
+	nil,                               // 34: skep.v1.Observations.LaggingNodesEntry
+	(*timestamppb.Timestamp)(nil),     // 35: google.protobuf.Timestamp
+	(*PathFault)(nil),                 // 36: skep.v1.PathFault
+	(*MemoryHolder)(nil),              // 37: skep.v1.MemoryHolder
+	(*Remedy)(nil),                    // 38: skep.v1.Remedy
+	(*ListRoutesRequest)(nil),         // 39: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),       // 40: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),        // 41: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),      // 42: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	34, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	35, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	35, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	36, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	6,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	34, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	34, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	35, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	35, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
 	29, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
 	4,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
 	3,  // 7: skep.v1.NodeReport.readable_backups:type_name -> skep.v1.ReadableBackups
 	1,  // 8: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	34, // 9: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	36, // 10: skep.v1.TaskFault.memory_holders:type_name -> skep.v1.MemoryHolder
+	35, // 9: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	37, // 10: skep.v1.TaskFault.memory_holders:type_name -> skep.v1.MemoryHolder
 	30, // 11: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
 	31, // 12: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
 	32, // 13: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	34, // 14: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	35, // 14: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
 	33, // 15: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
 	11, // 16: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
 	10, // 17: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
-	34, // 18: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
-	34, // 19: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	15, // 20: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	34, // 21: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	16, // 22: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	17, // 23: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	24, // 24: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	25, // 25: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	23, // 26: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	21, // 27: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	20, // 28: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	34, // 29: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	21, // 30: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 31: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	34, // 32: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	21, // 33: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	22, // 34: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	37, // 35: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
-	34, // 36: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	3,  // 37: skep.v1.NodeOverview.readable_backups:type_name -> skep.v1.ReadableBackups
-	34, // 38: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	28, // 39: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
-	2,  // 40: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	34, // 41: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	34, // 42: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	12, // 43: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	13, // 44: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	18, // 45: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	26, // 46: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
-	38, // 47: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	39, // 48: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 49: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	8,  // 50: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	14, // 51: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	19, // 52: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	27, // 53: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
-	40, // 54: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	41, // 55: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	7,  // 56: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	9,  // 57: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	51, // [51:58] is the sub-list for method output_type
-	44, // [44:51] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	34, // 18: skep.v1.Observations.lagging_nodes:type_name -> skep.v1.Observations.LaggingNodesEntry
+	35, // 19: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	35, // 20: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	15, // 21: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	35, // 22: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	16, // 23: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	17, // 24: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	24, // 25: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	25, // 26: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	23, // 27: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	21, // 28: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	20, // 29: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	35, // 30: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	21, // 31: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 32: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	35, // 33: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	21, // 34: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	22, // 35: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	38, // 36: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
+	35, // 37: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	3,  // 38: skep.v1.NodeOverview.readable_backups:type_name -> skep.v1.ReadableBackups
+	35, // 39: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	28, // 40: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
+	2,  // 41: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	35, // 42: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	35, // 43: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	12, // 44: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	35, // 45: skep.v1.Observations.LaggingNodesEntry.value:type_name -> google.protobuf.Timestamp
+	13, // 46: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	18, // 47: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	26, // 48: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
+	39, // 49: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	40, // 50: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 51: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	8,  // 52: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	14, // 53: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	19, // 54: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	27, // 55: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
+	41, // 56: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	42, // 57: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	7,  // 58: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	9,  // 59: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	53, // [53:60] is the sub-list for method output_type
+	46, // [46:53] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2859,7 +2875,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

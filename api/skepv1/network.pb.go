@@ -1333,9 +1333,11 @@ type LocalNode struct {
 	// Addresses of some of these members.
 	GossipPeers []string `protobuf:"bytes,14,rep,name=gossip_peers,json=gossipPeers,proto3" json:"gossip_peers,omitempty"`
 	// True if the swarm spans the Internet. The node then limits its MTU, sends keepalives, and reports its address behind NAT.
-	Internet      bool `protobuf:"varint,15,opt,name=internet,proto3" json:"internet,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Internet bool `protobuf:"varint,15,opt,name=internet,proto3" json:"internet,omitempty"`
+	// True if every node can reply to IPv6 clients over UDP. The routing mesh then preserves their addresses too.
+	KeepsUdp6Source bool `protobuf:"varint,16,opt,name=keeps_udp6_source,json=keepsUdp6Source,proto3" json:"keeps_udp6_source,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LocalNode) Reset() {
@@ -1424,6 +1426,13 @@ func (x *LocalNode) GetInternet() bool {
 	return false
 }
 
+func (x *LocalNode) GetKeepsUdp6Source() bool {
+	if x != nil {
+		return x.KeepsUdp6Source
+	}
+	return false
+}
+
 // OverlayNetwork is one network that the node takes part in.
 type OverlayNetwork struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1438,7 +1447,7 @@ type OverlayNetwork struct {
 	Mtu uint32 `protobuf:"varint,8,opt,name=mtu,proto3" json:"mtu,omitempty"`
 	// For the ingress network: the default for services that do not set their own.
 	MeshSource MeshSource `protobuf:"varint,12,opt,name=mesh_source,json=meshSource,proto3,enum=skep.v1.MeshSource" json:"mesh_source,omitempty"`
-	// The protocol of an encrypted network: "wireguard" or "esp"; empty until one is chosen.
+	// The protocol of an encrypted network: "wireguard", "wireguard-vxlan" or "esp"; empty until one is chosen.
 	Encryption string `protobuf:"bytes,9,opt,name=encryption,proto3" json:"encryption,omitempty"`
 	// The destination UDP port of this network's encrypted packets.
 	EncryptionPort uint32 `protobuf:"varint,10,opt,name=encryption_port,json=encryptionPort,proto3" json:"encryption_port,omitempty"`
@@ -1446,9 +1455,12 @@ type OverlayNetwork struct {
 	// Endpoints of a closed ingress network accept only traffic to published ports.
 	Closed bool `protobuf:"varint,13,opt,name=closed,proto3" json:"closed,omitempty"`
 	// True if services of all teams may use the network. Containers look up names in their other networks first.
-	Shared        bool `protobuf:"varint,14,opt,name=shared,proto3" json:"shared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shared bool `protobuf:"varint,14,opt,name=shared,proto3" json:"shared,omitempty"`
+	// True while the encryption of an existing network is being tested: nodes set it up and probe it, but the traffic of
+	// containers is still unencrypted.
+	EncryptionPending bool `protobuf:"varint,15,opt,name=encryption_pending,json=encryptionPending,proto3" json:"encryption_pending,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *OverlayNetwork) Reset() {
@@ -1568,6 +1580,13 @@ func (x *OverlayNetwork) GetClosed() bool {
 func (x *OverlayNetwork) GetShared() bool {
 	if x != nil {
 		return x.Shared
+	}
+	return false
+}
+
+func (x *OverlayNetwork) GetEncryptionPending() bool {
+	if x != nil {
+		return x.EncryptionPending
 	}
 	return false
 }
@@ -2734,7 +2753,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x05check\x18\x14 \x01(\v2\x13.skep.v1.CheckOrderR\x05check\x12-\n" +
 	"\x06router\x18\x15 \x01(\v2\x15.skep.v1.RouterUpdateR\x06router\x12\x1a\n" +
 	"\bdraining\x18\x16 \x03(\tR\bdraining\x12,\n" +
-	"\x06routed\x18\x17 \x01(\v2\x14.skep.v1.RoutedPortsR\x06routed\"\xf6\x01\n" +
+	"\x06routed\x18\x17 \x01(\v2\x14.skep.v1.RoutedPortsR\x06routed\"\xa2\x02\n" +
 	"\tLocalNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tdata_addr\x18\x02 \x01(\tR\bdataAddr\x12!\n" +
@@ -2744,7 +2763,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\ringress_addr6\x18\f \x01(\tR\fingressAddr6\x12\x16\n" +
 	"\x06gossip\x18\r \x01(\bR\x06gossip\x12!\n" +
 	"\fgossip_peers\x18\x0e \x03(\tR\vgossipPeers\x12\x1a\n" +
-	"\binternet\x18\x0f \x01(\bR\binternet\"\x9b\x03\n" +
+	"\binternet\x18\x0f \x01(\bR\binternet\x12*\n" +
+	"\x11keeps_udp6_source\x18\x10 \x01(\bR\x0fkeepsUdp6Source\"\xca\x03\n" +
 	"\x0eOverlayNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +
@@ -2764,7 +2784,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x0fencryption_port\x18\n" +
 	" \x01(\rR\x0eencryptionPort\x12\x16\n" +
 	"\x06closed\x18\r \x01(\bR\x06closed\x12\x16\n" +
-	"\x06shared\x18\x0e \x01(\bR\x06shared\"S\n" +
+	"\x06shared\x18\x0e \x01(\bR\x06shared\x12-\n" +
+	"\x12encryption_pending\x18\x0f \x01(\bR\x11encryptionPending\"S\n" +
 	"\rOverlaySubnet\x12\x16\n" +
 	"\x06subnet\x18\x01 \x01(\tR\x06subnet\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x10\n" +

@@ -72,6 +72,8 @@ const (
 	// none left, and the task was within its limit.
 	StatusReason_CODE_OUT_OF_MEMORY      StatusReason_Code = 45
 	StatusReason_CODE_NODE_OUT_OF_MEMORY StatusReason_Code = 46
+	// It was shut down, did not exit within its grace period, and was killed.
+	StatusReason_CODE_KILLED StatusReason_Code = 47
 	// A node stopped responding together with most others.
 	StatusReason_CODE_MASS_OUTAGE StatusReason_Code = 60
 	StatusReason_CODE_SHUT_DOWN   StatusReason_Code = 61
@@ -107,6 +109,7 @@ var (
 		44: "CODE_NODE_CANNOT_START",
 		45: "CODE_OUT_OF_MEMORY",
 		46: "CODE_NODE_OUT_OF_MEMORY",
+		47: "CODE_KILLED",
 		60: "CODE_MASS_OUTAGE",
 		61: "CODE_SHUT_DOWN",
 		62: "CODE_LEASES_EXPIRED",
@@ -137,6 +140,7 @@ var (
 		"CODE_NODE_CANNOT_START":      44,
 		"CODE_OUT_OF_MEMORY":          45,
 		"CODE_NODE_OUT_OF_MEMORY":     46,
+		"CODE_KILLED":                 47,
 		"CODE_MASS_OUTAGE":            60,
 		"CODE_SHUT_DOWN":              61,
 		"CODE_LEASES_EXPIRED":         62,
@@ -318,14 +322,14 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xc1\a\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xd2\a\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
 	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\x12<\n" +
 	"\x0ememory_holders\x18\x05 \x03(\v2\x15.skep.v1.MemoryHolderR\rmemoryHolders\x12!\n" +
-	"\fmemory_limit\x18\x06 \x01(\x03R\vmemoryLimit\"\xca\x05\n" +
+	"\fmemory_limit\x18\x06 \x01(\x03R\vmemoryLimit\"\xdb\x05\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -351,7 +355,8 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x12CODE_NEVER_HEALTHY\x10+\x12\x1a\n" +
 	"\x16CODE_NODE_CANNOT_START\x10,\x12\x16\n" +
 	"\x12CODE_OUT_OF_MEMORY\x10-\x12\x1b\n" +
-	"\x17CODE_NODE_OUT_OF_MEMORY\x10.\x12\x14\n" +
+	"\x17CODE_NODE_OUT_OF_MEMORY\x10.\x12\x0f\n" +
+	"\vCODE_KILLED\x10/\x12\x14\n" +
 	"\x10CODE_MASS_OUTAGE\x10<\x12\x12\n" +
 	"\x0eCODE_SHUT_DOWN\x10=\x12\x17\n" +
 	"\x13CODE_LEASES_EXPIRED\x10>\"C\n" +

@@ -1074,6 +1074,10 @@ type RolloutProgress struct {
 	NeedsChoice string `protobuf:"bytes,27,opt,name=needs_choice,json=needsChoice,proto3" json:"needs_choice,omitempty"`
 	// True if the rollout waits for an old task to stop within its grace period.
 	AwaitsStop bool `protobuf:"varint,28,opt,name=awaits_stop,json=awaitsStop,proto3" json:"awaits_stop,omitempty"`
+	// The tasks that serve, and to which a reachable node does not route yet. A node is awaited for at most 30 seconds.
+	Unrouted uint32 `protobuf:"varint,29,opt,name=unrouted,proto3" json:"unrouted,omitempty"`
+	// Says that a task which the rollout has replaced was killed after its grace period; empty if none was.
+	Killed string `protobuf:"bytes,30,opt,name=killed,proto3" json:"killed,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1275,6 +1279,20 @@ func (x *RolloutProgress) GetAwaitsStop() bool {
 		return x.AwaitsStop
 	}
 	return false
+}
+
+func (x *RolloutProgress) GetUnrouted() uint32 {
+	if x != nil {
+		return x.Unrouted
+	}
+	return 0
+}
+
+func (x *RolloutProgress) GetKilled() string {
+	if x != nil {
+		return x.Killed
+	}
+	return ""
 }
 
 func (x *RolloutProgress) GetJob() bool {
@@ -1548,7 +1566,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\x8b\b\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xbf\b\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1574,7 +1592,9 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\tstayed_up\x18\x1a \x01(\bR\bstayedUp\x12!\n" +
 	"\fneeds_choice\x18\x1b \x01(\tR\vneedsChoice\x12\x1f\n" +
 	"\vawaits_stop\x18\x1c \x01(\bR\n" +
-	"awaitsStop\x12\x10\n" +
+	"awaitsStop\x12\x1a\n" +
+	"\bunrouted\x18\x1d \x01(\rR\bunrouted\x12\x16\n" +
+	"\x06killed\x18\x1e \x01(\tR\x06killed\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +

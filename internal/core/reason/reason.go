@@ -39,6 +39,7 @@ const (
 	NodeCannotStart       = skepv1.StatusReason_CODE_NODE_CANNOT_START
 	OutOfMemory           = skepv1.StatusReason_CODE_OUT_OF_MEMORY
 	NodeOutOfMemory       = skepv1.StatusReason_CODE_NODE_OUT_OF_MEMORY
+	Killed                = skepv1.StatusReason_CODE_KILLED
 	NoMemoryToOverlap     = skepv1.StatusReason_CODE_NO_MEMORY_TO_OVERLAP
 	VolumeForbidsOverlap  = skepv1.StatusReason_CODE_VOLUME_FORBIDS_OVERLAP
 )
