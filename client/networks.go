@@ -12,6 +12,12 @@ func (c *Client) CheckNetworks(ctx context.Context, req *skepv1.CheckNetworksReq
 	return call[skepv1.CheckNetworksResponse](ctx, c, post("/networks/check", query, nil))
 }
 
+// EncryptNetworks encrypts all overlay networks in place, and all future ones. It changes nothing unless the encrypted
+// paths between the nodes work.
+func (c *Client) EncryptNetworks(ctx context.Context, req *skepv1.EncryptNetworksRequest) (*skepv1.EncryptNetworksResponse, error) {
+	return call[skepv1.EncryptNetworksResponse](ctx, c, post("/networks/encrypt", nil, req))
+}
+
 // ListNetPolicies returns the closed networks and the egress rules.
 func (c *Client) ListNetPolicies(ctx context.Context) (*skepv1.ListNetPoliciesResponse, error) {
 	return call[skepv1.ListNetPoliciesResponse](ctx, c, get("/networks/policies", nil))

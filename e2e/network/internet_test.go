@@ -138,13 +138,13 @@ func TestSitesExistingSwarm(t *testing.T) {
 	t.Parallel()
 	s := newHomes(t, "masquerade")
 	s.up("m1")
-	const options = "--opt encrypted --opt skep.encryption=wireguard"
 	harness.Eventually(t, 30*time.Second, "the refusal names the network", func() error {
 		out, _ := s.tryUp("m1", "--internet")
-		return harness.Contains(out, "recreate ingress with "+options)
+		return harness.Contains(out, "encrypt ingress with `skep net encrypt`")
 	})
-	s.Pipe(t, "m1", "y\n", "network", "rm", "ingress")
-	s.Docker(t, "m1", strings.Fields("network create -d overlay --ingress "+options+" ingress")...)
+	if out, err := s.Skep(t, "m1", "net", "encrypt"); err != nil {
+		t.Fatal(harness.Unexpected(out, err))
+	}
 	s.join("w1", "worker", firstServer)
 	s.up("m1", "--internet")
 	if got := s.Docker(t, "m1", "info", "--format", "{{.Swarm.Cluster.Spec.Dispatcher.HeartbeatPeriod}}"); got != "5s" {

@@ -236,7 +236,7 @@ func (s *sites) wantOnlyEncrypted(where string) {
 }
 
 func kindOfFrame(frame []byte) string {
-	const ethernet, ip, udp, management = 14, 20, 8, 2377
+	const ethernet, ip, udp, management, joinTestSize = 14, 20, 8, 2377, 17
 	hasPayload := bytes.Contains(frame, []byte(payload))
 	if len(frame) < ethernet+ip+udp || binary.BigEndian.Uint16(frame[12:]) != unix.ETH_P_IP {
 		return "other"
@@ -256,6 +256,8 @@ func kindOfFrame(frame []byte) string {
 		return "management"
 	case protocol == unix.IPPROTO_UDP && slices.ContainsFunc([]byte{1, 2, 3, 4}, isMessage):
 		return "wireguard"
+	case protocol == unix.IPPROTO_UDP && len(p) == ip+udp+joinTestSize:
+		return "test before a join"
 	}
 	return "clear"
 }

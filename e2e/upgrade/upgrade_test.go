@@ -33,6 +33,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	userScenario,
 	deploymentScenario,
 	anonymousScenario,
+	encryptionScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under

@@ -97,7 +97,7 @@ func (s *membership) join(
 		close(done)
 		return errors.Join(err, s.keys.Clear())
 	}
-	id, err := enroll.Join(ctx, s.cfg.machine(), saved.RemoteAddr, token, availability)
+	id, err := enroll.Join(ctx, s.cfg.machine(), saved.RemoteAddr, token, saved.DataPathAddr, availability)
 	if err != nil {
 		return fail(err)
 	}

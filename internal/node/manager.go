@@ -38,6 +38,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/logbroker"
 	"github.com/skep-dev/skep/internal/control/manager"
+	"github.com/skep-dev/skep/internal/control/netencryption"
 	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -57,6 +58,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 	"github.com/skep-dev/skep/internal/platform/cfssl"
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/pathtest"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -163,6 +165,10 @@ func (r *managerRole) register(m *member) {
 		NodeID: m.creds.NodeID(), Addr: m.saved.IP(), FormerLeader: r.replica.FormerLeader, Caller: wire.CallerNode, Secret: plugins.Secret,
 		Withdraw: authority.Withdraw, Log: r.log, Registerer: registerer,
 	})
+	encryption := netencryption.New(netencryption.Config{
+		State: r.replica, NodeID: m.creds.NodeID(), CheckNetworks: dispatch.CheckNetworks, CheckToken: authority.CheckToken,
+		TestPath: pathtest.Test.Run, Log: r.log,
+	})
 	broker := logbroker.New(logbroker.Config{State: r.replica, Caller: wire.CallerNode, Allow: scope.AuthorizeLogs(r.replica), Log: r.log})
 	images := copier.New(copier.Config{
 		State: r.replica, Caller: wire.CallerNode, Random: rand.Reader, Log: r.log,
@@ -228,6 +234,7 @@ func (r *managerRole) register(m *member) {
 		skepv1.RegisterInsightServer(s, status)
 		skepv1.RegisterClocksServer(s, jobs)
 		skepv1.RegisterEnrollmentServer(s, authority)
+		skepv1.RegisterEncryptionServer(s, encryption)
 		skepv1.RegisterUnlockServer(s, peers)
 		skepv1.RegisterTunnelsServer(s, tunnels)
 		skepv1.RegisterImagesServer(s, images)

@@ -199,7 +199,7 @@ func TestTokensByWrongClocks(t *testing.T) {
 			began := time.Now()
 			join := func() error {
 				host := w.net.Host(fmt.Sprintf("10.0.1.%d", round+1))
-				_, err := enroll.Join(context.Background(), wire.Machine{Network: host}, w.leader().ip+":2377", made.Token, api.NodeSpec_ACTIVE)
+				_, err := enroll.Join(context.Background(), wire.Machine{Network: host}, w.leader().ip+":2377", made.Token, "", api.NodeSpec_ACTIVE)
 				return err
 			}
 			time.Sleep(life - 2*wrong - time.Minute)

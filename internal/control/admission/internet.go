@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -41,19 +42,31 @@ func checkInternet(_ context.Context, s *store.Snapshot, e model.Event) error {
 
 // checkInternetReady says why an existing swarm cannot take netspec.InternetLabel.
 func checkInternetReady(s *store.Snapshot) error {
-	var names []string
+	var plain, other []string
 	for n := range s.Networks() {
-		if lacksWireGuard(n) {
-			names = append(names, model.NameOf(n))
+		switch {
+		case !lacksWireGuard(n):
+		case netspec.Encrypted(n):
+			other = append(other, model.NameOf(n))
+		default:
+			plain = append(plain, model.NameOf(n))
 		}
 	}
-	if len(names) == 0 {
+	slices.Sort(plain)
+	slices.Sort(other)
+	var steps []string
+	if len(plain) > 0 {
+		steps = append(steps, "encrypt "+strings.Join(plain, ", ")+" with `skep net encrypt`")
+	}
+	if len(other) > 0 {
+		steps = append(steps, fmt.Sprintf("recreate %s with --opt %s --opt %s=%s",
+			strings.Join(other, ", "), netspec.EncryptedOption, netspec.EncryptionOption, netspec.WireGuard))
+	}
+	if len(steps) == 0 {
 		return nil
 	}
-	slices.Sort(names)
-	return model.Errorf(model.Precondition, "a swarm that spans the Internet needs WireGuard on every overlay network: "+
-		"first recreate %s with --opt %s --opt %s=%s",
-		strings.Join(names, ", "), netspec.EncryptedOption, netspec.EncryptionOption, netspec.WireGuard)
+	return model.Errorf(model.Precondition, "a swarm that spans the Internet needs WireGuard on every overlay network: first %s",
+		strings.Join(steps, ", and "))
 }
 
 // lacksWireGuard reports whether a network is an overlay that is unencrypted or has another method. If it has no method
@@ -64,5 +77,5 @@ func lacksWireGuard(n *api.Network) bool {
 		return false
 	}
 	chosen, _ := netspec.Encryption(n)
-	return !netspec.Encrypted(n) || cmp.Or(chosen, driver.GetOptions()[netspec.EncryptionOption], netspec.WireGuard) != netspec.WireGuard
+	return !netspec.Encrypted(n) || !netspec.ByWireGuard(cmp.Or(chosen, driver.GetOptions()[netspec.EncryptionOption], netspec.WireGuard))
 }

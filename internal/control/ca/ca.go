@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/encryptall"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/cfssl"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -148,21 +149,22 @@ func (s *Server) join(
 		return nil, err
 	}
 	_, err = s.state.Update(ctx, func(tx *store.Tx) error {
-		cluster := tx.Snapshot().Cluster()
-		tokens := cluster.GetRootCa().GetJoinTokens()
-		var role api.NodeRole
-		switch {
-		case pki.SameToken(req.GetToken(), tokens.GetManager()):
-			role = api.NodeRole_MANAGER
-		case pki.SameToken(req.GetToken(), tokens.GetWorker()):
-			role = api.NodeRole_WORKER
-		default:
-			if role, err = useLimited(tx, req.GetToken()); err != nil {
-				return err
-			}
+		role, limited, err := readToken(tx.Snapshot(), req.GetToken(), tx.Now())
+		if err != nil {
+			return err
 		}
 		if err := checkManager(role, caller); err != nil {
 			return err
+		}
+		if !caller.Skep {
+			if err := encryptall.CheckEngine(tx.Snapshot(), caller.IP()); err != nil {
+				return err
+			}
+		}
+		if limited != nil {
+			if err := countUse(tx, limited); err != nil {
+				return err
+			}
 		}
 		return tx.Create(&api.Node{
 			Id: id,
@@ -176,7 +178,7 @@ func (s *Server) join(
 				Csr: req.GetCsr(), Cn: id, Role: role,
 				Status: &api.IssuanceStatus{State: api.IssuanceStatus_PENDING},
 			},
-			VXLANUDPPort: cluster.GetVXLANUDPPort(),
+			VXLANUDPPort: tx.Snapshot().Cluster().GetVXLANUDPPort(),
 		})
 	})
 	if err != nil {
@@ -184,31 +186,6 @@ func (s *Server) join(
 	}
 	s.log.Info("node asks to join", slog.String("node_id", id))
 	return &api.IssueNodeCertificateResponse{NodeId: id, NodeMembership: api.NodeSpec_ACCEPTED}, nil
-}
-
-// useLimited counts one use of a limited token and returns the role that it gives.
-func useLimited(tx *store.Tx, token string) (api.NodeRole, error) {
-	s := tx.Snapshot()
-	r, ok := s.Get(model.Resources, s.IDByName(model.Resources, pki.TokenName(token))).(*api.Resource)
-	if token == "" || !ok || r.GetKind() != pki.TokenKind {
-		return 0, model.Errorf(model.Invalid, "A valid join token is necessary to join this cluster")
-	}
-	t, err := pki.Limited(r)
-	if err != nil {
-		return 0, err
-	}
-	if why := pki.InvalidReason(t, s.Cluster().GetRootCa(), tx.Now()); why != "" {
-		return 0, model.Errorf(model.Invalid, "A valid join token is necessary to join this cluster: this one is no longer valid, %s", why)
-	}
-	t.Used++
-	if r, err = pki.PutLimited(r, t); err != nil {
-		return 0, err
-	}
-	role := api.NodeRole_WORKER
-	if t.GetRole() == pki.ManagerRole {
-		role = api.NodeRole_MANAGER
-	}
-	return role, tx.Update(r)
 }
 
 // NodeCertificateStatus waits until a node's certificate is issued or has failed, as long

@@ -206,6 +206,21 @@ func TestDockerIsNoManager(t *testing.T) {
 	})
 }
 
+func TestDockerIsRefusedAtPublicAddress(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.update(func(tx *store.Tx) error {
+			return tx.Create(&api.Node{
+				Id: "first", Spec: new(api.NodeSpec), Description: new(api.NodeDescription), Status: &api.NodeStatus{Addr: "203.0.113.1"},
+			})
+		})
+		docker := wire.WithIdentity(r.Context(), wire.Identity{Addr: "203.0.113.2:40000"})
+		_, err := r.s.IssueNodeCertificate(docker, &api.IssueNodeCertificateRequest{Csr: csr(t), Token: "worker token"})
+		if err == nil || !strings.Contains(err.Error(), "--encrypt-all=false") {
+			t.Errorf("a Docker Engine joins: %v", err)
+		}
+	})
+}
+
 func TestWrongTokenMakesNoNode(t *testing.T) {
 	inRig(t, func(r *rig) {
 		for _, token := range []string{"", "wrong", "worker token "} {

@@ -215,3 +215,12 @@ func verdict(s *store.Snapshot, node *api.Node, answer *skepv1.CheckedRequest, o
 	}
 	return out
 }
+
+// CheckNetworks is Check for all networks, once the nodes are being sent the state of a raft index.
+func (d *Dispatcher) CheckNetworks(ctx context.Context, index uint64) (*skepv1.CheckNetworksResponse, error) {
+	n := d.networks
+	if err := n.await(ctx, func() bool { return n.version >= index }); err != nil {
+		return nil, err
+	}
+	return n.Check(ctx, new(skepv1.CheckNetworksRequest))
+}

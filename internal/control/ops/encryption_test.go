@@ -42,7 +42,7 @@ func TestEncryptAll(t *testing.T) {
 		t.Error("a network is encrypted that did not ask for it")
 	}
 	fixture.WantStatus(t, setLabel(t, o, state, netspec.EncryptLabel, "some"), codes.InvalidArgument,
-		"label skep.encrypt=some of the swarm: its only value is all; to turn it off, remove the label")
+		"label skep.encrypt=some of the swarm: its value must be all, wireguard or none")
 	if err := setLabel(t, o, state, netspec.EncryptLabel, netspec.EncryptAll); err != nil {
 		t.Fatal(err)
 	}

@@ -145,7 +145,7 @@ func All() []Label {
 		{netspec.ClosedLabel, network, "`true`, `false`", checkBool},
 		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
-		{netspec.EncryptLabel, swarm, "`all`", checkEncrypt},
+		{netspec.EncryptLabel, swarm, "`all`, `wireguard` or `none`", checkEncrypt},
 		{netspec.InternetLabel, swarm, "`true`", checkInternet},
 		{nodespec.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
 		{netspec.RotateLabel, swarm, "any value", nil},
@@ -359,8 +359,9 @@ func checkSwarmName(key, value, _ string) error {
 }
 
 func checkEncrypt(key, value, _ string) error {
-	if value != netspec.EncryptAll {
-		return fmt.Errorf("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", key, value, netspec.EncryptAll)
+	if !slices.Contains([]string{netspec.EncryptAll, netspec.WireGuard, netspec.EncryptNone}, value) {
+		return fmt.Errorf("label %s=%s of the swarm: its value must be %s, %s or %s",
+			key, value, netspec.EncryptAll, netspec.WireGuard, netspec.EncryptNone)
 	}
 	return nil
 }

@@ -84,6 +84,7 @@ func Headlines() map[string]string {
 		NetworkError:             "cannot apply network changes",
 		PathBlocked:              "traffic between nodes is blocked",
 		PathMTU:                  "large packets between nodes are lost",
+		UnencryptedTraffic:       "traffic between public addresses is not encrypted",
 		SubnetOverlap:            "a subnet overlaps that of a host",
 		PortWithoutTask:          "a published port has no task",
 		PortAddressAbsent:        "no node has the address of a port",

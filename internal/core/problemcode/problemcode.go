@@ -120,13 +120,14 @@ const (
 
 // Area: networks.
 const (
-	NetworkError      = "network-error"
-	PathBlocked       = "path-blocked"
-	PathMTU           = "path-mtu"
-	SubnetOverlap     = "subnet-overlap"
-	PortWithoutTask   = "port-without-task"
-	PortAddressAbsent = "port-address-absent"
-	ReservedPort      = "reserved-port"
+	NetworkError       = "network-error"
+	PathBlocked        = "path-blocked"
+	PathMTU            = "path-mtu"
+	UnencryptedTraffic = "unencrypted-traffic"
+	SubnetOverlap      = "subnet-overlap"
+	PortWithoutTask    = "port-without-task"
+	PortAddressAbsent  = "port-address-absent"
+	ReservedPort       = "reserved-port"
 )
 
 // Area: routes.

@@ -77,6 +77,7 @@ func TestOutput(t *testing.T) {
 		"pause web", "resume web", "run --cancel report", "run --cancel --detach report", "--json run --cancel report",
 		"logs s_a", "logs id-s_a-t1", "logs --raw s_a", "logs nothing", "top", "top web --sort memory", "top --sort age", "top --hour",
 		"top nothing", "--json top", "net check", "net check clean", "net check nothing", "allow", "allow privileged", "disallow",
+		"net encrypt", "--json net encrypt",
 		"defaults ls", "defaults set read-only --plan", "defaults set read-only cap-drop=ALL --stack shop", "defaults rm read-only=true",
 		"--json defaults ls",
 		"policy ls", "policy ls no-floating-tags", "policy set no-floating-tags --except monitoring", "policy set no-floating-tags --plan",

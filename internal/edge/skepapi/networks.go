@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -27,6 +28,9 @@ type Firewall interface {
 	ClosedPort(port uint16) string
 }
 
+// encryptTimeout covers the probes before and after the networks are encrypted.
+const encryptTimeout = 2 * time.Minute
+
 func (a *API) networkEndpoints() []Endpoint {
 	return []Endpoint{
 		onLeader(a, Endpoint{
@@ -35,6 +39,11 @@ func (a *API) networkEndpoints() []Endpoint {
 			Doc:     "Checks and repairs the networks of all nodes, as `skep net check`.",
 			Query:   []Param{{"target", String, "Only this network or service."}},
 		}, checkNetworks),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/networks/encrypt", Role: users.Admin, Timeout: encryptTimeout,
+			Summary: "encrypted the networks",
+			Doc:     "Encrypts all overlay networks in place, and all future ones, as `skep net encrypt`.",
+		}, skepv1.NewEncryptionClient, skepv1.EncryptionClient.EncryptNetworks, nil),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/networks/policies", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the closed networks, who may connect in them, and the egress rules.",

@@ -31,10 +31,10 @@ const (
 	retryAfter  = 2 * time.Second
 )
 
-// Join obtains a node identity from the swarm using a join token; addr is a manager's host:port. Error messages
-// match Docker's.
+// Join obtains a node identity from the swarm using a join token; addr is a manager's host:port, and dataAddr
+// the node's data path address if one is set. Error messages match Docker's.
 func Join(
-	ctx context.Context, machine wire.Machine, addr, token string, availability api.NodeSpec_Availability,
+	ctx context.Context, machine wire.Machine, addr, token, dataAddr string, availability api.NodeSpec_Availability,
 ) (keystore.Identity, error) {
 	parsed, err := pki.ParseToken(token)
 	if token != "" && err != nil {
@@ -60,8 +60,14 @@ func Join(
 		return keystore.Identity{}, err
 	}
 	defer conn.Close() //nolint:errcheck // nothing is lost
+	attempt := func() (crypto.Signer, []byte, error) {
+		if err := prepare(ctx, conn, token, dataAddr); err != nil {
+			return nil, nil, err
+		}
+		return request(ctx, conn, creds, &api.IssueNodeCertificateRequest{Token: token, Availability: availability}, "")
+	}
 	for left := attempts; ; left-- {
-		key, chain, err := request(ctx, conn, creds, &api.IssueNodeCertificateRequest{Token: token, Availability: availability}, "")
+		key, chain, err := attempt()
 		if err == nil {
 			return keystore.Identity{RootPEM: rootPEM, ChainPEM: chain, Key: key}, nil
 		}

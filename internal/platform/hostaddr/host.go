@@ -26,11 +26,6 @@ type Address struct {
 // String returns the address as in "10.0.0.5 on eth1".
 func (a Address) String() string { return a.IP.String() + " on " + a.Link }
 
-// Public reports whether an address is routed on the Internet.
-func Public(ip netip.Addr) bool {
-	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(ip)
-}
-
 // OfContainers reports whether an interface belongs to container networks.
 func OfContainers(link string) bool {
 	for _, prefix := range []string{"docker", "skep", "br-", "veth"} {

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"crypto/x509"
+	"net/netip"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -59,6 +60,12 @@ type Identity struct {
 
 // Anonymous reports whether the caller presented no certificate.
 func (i Identity) Anonymous() bool { return i.NodeID == "" && len(i.OUs) == 0 }
+
+// IP returns the caller's IP address; zero for a local call.
+func (i Identity) IP() netip.Addr {
+	at, _ := netip.ParseAddrPort(i.Addr)
+	return at.Addr().Unmap()
+}
 
 // Is reports whether the caller has a role.
 func (i Identity) Is(role string) bool { return slices.Contains(i.OUs, role) }

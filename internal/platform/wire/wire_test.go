@@ -220,7 +220,7 @@ func TestEveryMethodByRole(t *testing.T) {
 	anyone := []string{
 		"/docker.swarmkit.v1.CA/GetRootCACertificate",
 		"/docker.swarmkit.v1.NodeCA/IssueNodeCertificate", "/docker.swarmkit.v1.NodeCA/NodeCertificateStatus",
-		"/skep.v1.Enrollment/Return", "/skep.v1.Unlock/Ask",
+		"/skep.v1.Enrollment/Return", "/skep.v1.Encryption/PrepareJoin", "/skep.v1.Unlock/Ask",
 	}
 	workers := []string{
 		"/docker.swarmkit.v1.Dispatcher/", "/docker.swarmkit.v1.ResourceAllocator/", "/docker.swarmkit.v1.LogBroker/",

@@ -127,6 +127,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 			`node"],"tasks":[{"taskId":"t1","name":"web.1",` +
 			`"state":"pending","desiredState":"running","error":"no suitable ` +
 			`node","refusals":[{"filter":"constraint","reason":"node.role==worker","nodeIds":["n1"],"nodeNames":["n1"]}]}]}`))
+	case path == "/skep/v1/networks/encrypt" && r.Method == http.MethodPost:
+		_, _ = w.Write([]byte(`{"networks":["back","ingress"],"firstPort":21820,"lastPort":22819}`))
 	case path == "/skep/v1/networks/check" && r.Method == http.MethodPost:
 		if q := r.URL.Query().Get("target"); q == "nothing" {
 			reject(w, 404, "there is no network or service nothing")

@@ -68,7 +68,7 @@ func describeOverlay(n *skepv1.OverlayNetwork) network.Network {
 		}
 	}
 	out.Options["com.docker.network.driver.overlay.vxlanid_list"] = strings.Join(vnis, ",")
-	if n.GetEncrypted() {
+	if n.GetEncrypted() && !n.GetEncryptionPending() {
 		out.Options["encrypted"] = ""
 	}
 	if n.GetMtu() != 0 {

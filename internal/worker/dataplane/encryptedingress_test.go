@@ -496,7 +496,7 @@ func TestEncryptedIngressWithoutEncryption(t *testing.T) {
 	}
 	outside := l.host("outside", netip.MustParseAddr("192.0.2.50"))
 	unable := l.nodes[2]
-	unable.encryption = encrypt.Methods{{Name: netspec.WireGuard, Method: incapable{unable.encryption[1]}}}
+	unable.encryption = encrypt.Methods{{Names: []string{netspec.WireGuard}, Method: incapable{unable.encryption[1]}}}
 	look := l.onWire()
 	l.publish(sealedIngress()...) // which it takes over without an error
 	for _, n := range l.nodes[:2] {

@@ -25,7 +25,10 @@ func (d *Dataplane) openEncryption() error {
 	if err != nil {
 		return err
 	}
-	d.encryption = encrypt.Methods{{Name: netspec.ESP, Method: byESP}, {Name: netspec.WireGuard, Method: byWireGuard}}
+	d.encryption = encrypt.Methods{
+		{Names: []string{netspec.ESP}, Method: byESP},
+		{Names: []string{netspec.WireGuard, netspec.WireGuardVXLAN}, Method: byWireGuard},
+	}
 	return nil
 }
 

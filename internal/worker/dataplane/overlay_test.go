@@ -714,7 +714,7 @@ func TestRepair(t *testing.T) {
 // Of two networks with the same VNI, only the links of the current one are kept.
 func TestSegmentNames(t *testing.T) {
 	n := sealed(netspec.ESP)[1]
-	d := &Dataplane{want: netplan.NewState(), encryption: encrypt.Methods{{Name: netspec.ESP, Method: new(esp.Method)}}}
+	d := &Dataplane{want: netplan.NewState(), encryption: encrypt.Methods{{Names: []string{netspec.ESP}, Method: new(esp.Method)}}}
 	if got := d.segmentNames([]*skepv1.OverlayNetwork{n, nets()[1]}); !maps.Equal(got,
 		map[string]bool{"br4105": true, "es4105": true, "br4097": true, "vx4097": true}) {
 		t.Errorf("%v stay", got)

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -88,14 +89,11 @@ func (d *Dataplane) releaseSwitch() {
 // enginesExtra is the VXLAN overhead that Docker Engines subtract from the MTU.
 const enginesExtra = 50
 
-// insideMTU returns a network's MTU on this node: the configured value, or else vxlan (the MTU inside VXLAN) less the
-// transport's overhead. Docker Engines derive theirs from the network's configured underlay MTU, 1500 by default, so
-// larger packets would not reach them.
+// insideMTU returns a network's MTU on this node, given the MTU inside VXLAN. Docker Engines derive theirs from the
+// network's configured underlay MTU, 1500 by default, so larger packets would not reach them.
 func (d *Dataplane) insideMTU(n *skepv1.OverlayNetwork, vxlan int) int {
-	mtu := d.transport(n).MTU(vxlan)
-	if n.GetMtu() != 0 {
-		mtu = int(n.GetMtu())
-	} else if localnet.IsLocal(n) {
+	mtu := d.transport(n).ContainerMTU(n, vxlan)
+	if n.GetMtu() == 0 && localnet.IsLocal(n) {
 		mtu = plainMTU
 	}
 	if localnet.IsLocal(n) || !d.want.Shared(n.GetId()) {
@@ -129,9 +127,12 @@ func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x 
 		return err
 	}
 	src, port := under.src, under.port
+	var tunnel *kernel.Switch
 	switch {
+	case t.Tunnel && t.Switch == nil: // the device would send unencrypted packets from the host
+		return fmt.Errorf("network %s is not encrypted yet", n.GetName())
 	case t.Tunnel:
-		src = netplan.TunnelAddr(d.want.Node().GetId())
+		src, tunnel = netplan.TunnelAddr(d.want.Node().GetId()), t.Switch
 	case netplan.ByESP(n): // its policies encrypt only packets from this address
 		src = under.addr
 	}
@@ -141,7 +142,7 @@ func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x 
 	// Checksums stay enabled: without them, userspace WireGuard cannot batch packets.
 	want := netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), SrcAddr: src.AsSlice(), Port: port}
 	want.MTU = d.insideMTU(n, under.mtu)
-	return f.EnsureSegments(n, t.Device, want, x)
+	return f.EnsureSegments(n, t.Device, want, tunnel, x)
 }
 
 // needed returns the networks that this node takes part in now, sorted: those of its

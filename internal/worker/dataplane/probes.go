@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/localnet"
@@ -57,18 +59,38 @@ type probeDevice struct {
 // a path, with their MTUs. Every update clears it, because versions repeat after a restore and in another swarm.
 type probedPeers map[string]map[string]probe.Peer
 
+// asProbed returns a network with the transport that probes test: a pending encryption takes the place of the plain one.
+func asProbed(n *skepv1.OverlayNetwork) *skepv1.OverlayNetwork {
+	if !n.GetEncryptionPending() {
+		return n
+	}
+	n = proto.CloneOf(n)
+	n.EncryptionPending = false
+	return n
+}
+
+// probedSwitch returns the namespace in which a network's packets leave for other nodes; nil if it is not open.
+func (d *Dataplane) probedSwitch(n *skepv1.OverlayNetwork) *kernel.Switch {
+	if t := d.transport(n); t.Apart || t.Tunnel {
+		return t.Switch
+	}
+	return d.overlaySwitch
+}
+
 // syncProbes gives the prober the paths that this node shares with others now.
 func (d *Dataplane) syncProbes() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	shared := map[transportKey][]*skepv1.OverlayNetwork{}
 	for _, n := range d.needed() {
-		t, f := d.transport(n), d.switchOf(n)
-		if !d.answersProbes || localnet.IsLocal(n) || f == nil || n.GetIngress() && !d.want.Publishes() {
+		isIdle := n.GetIngress() && !d.want.Publishes() && !n.GetEncryptionPending()
+		n = asProbed(n)
+		t, f := d.transport(n), d.probedSwitch(n)
+		if !d.answersProbes || localnet.IsLocal(n) || f == nil || isIdle {
 			continue
 		}
 		// A network has links only once it is encrypted.
-		if links := f.Segments(n); t.Link != 0 || !t.Apart && len(links) > 0 && links[0].VXLAN != 0 {
+		if links := f.Segments(n); t.Link != 0 || t.Switch == nil && len(links) > 0 && links[0].VXLAN != 0 {
 			shared[transportKey{f, t.Device}] = append(shared[transportKey{f, t.Device}], n)
 		}
 	}
@@ -139,7 +161,7 @@ func (d *Dataplane) probePeers(networks []*skepv1.OverlayNetwork, mtus []int) ma
 func (d *Dataplane) tidyProbes() error {
 	return d.prober.Retain(func(device any) bool {
 		open, _ := device.(probeDevice)
-		return slices.ContainsFunc(d.needed(), func(n *skepv1.OverlayNetwork) bool { return d.switchOf(n) == open.in })
+		return slices.ContainsFunc(d.needed(), func(n *skepv1.OverlayNetwork) bool { return d.probedSwitch(asProbed(n)) == open.in })
 	})
 }
 

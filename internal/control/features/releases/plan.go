@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"hash"
 	"iter"
 	"slices"
@@ -285,20 +284,18 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 
 // checkProtection refuses a deployment that asks for another isolation or encryption than an existing network has.
 func checkProtection(have *api.Network, want *api.NetworkSpec) error {
-	var differs []string
+	const recreate = "give the network another name in the file, or remove the stack first"
 	if internal := have.GetSpec().GetInternal(); internal != want.GetInternal() {
-		differs = append(differs, fmt.Sprintf("internal: %t", internal))
+		return model.Errorf(model.Precondition, "network %s exists with internal: %t, which differs from the file and cannot change: %s",
+			model.NameOf(have), internal, recreate)
 	}
 	// A file that does not ask for encryption accepts it: the swarm's setting may have encrypted the network.
 	_, asked := want.GetDriverConfig().GetOptions()[netspec.EncryptedOption]
 	if asked && !netspec.Encrypted(have) {
-		differs = append(differs, "no encryption")
+		return model.Errorf(model.Precondition, "network %s exists with no encryption, which differs from the file: "+
+			"let an admin encrypt all networks with `skep net encrypt`, %s", model.NameOf(have), recreate)
 	}
-	if len(differs) == 0 {
-		return nil
-	}
-	return model.Errorf(model.Precondition, "network %s exists with %s, which differs from the file and cannot change: "+
-		"give the network another name in the file, or remove the stack first", model.NameOf(have), strings.Join(differs, " and "))
+	return nil
 }
 
 // sameNetwork reports whether a network matches the settings that a file specifies.

@@ -84,8 +84,8 @@ type State struct {
 	Shares Shares
 
 	cluster *api.Cluster
-	// internet follows netspec.InternetLabel, which can change while the pools stay.
-	internet bool
+	// choosesWireGuard follows the swarm's labels, which can change while the pools stay.
+	choosesWireGuard bool
 	// auto are the default subnet pools, in order of use. ula is the pool for IPv6.
 	auto []*subnetPool
 	ula  *subnetPool
@@ -328,7 +328,7 @@ func (g *grant) undo(n int) {
 
 // setCluster loads the default address pools. They change only when a swarm is initialized.
 func (s *State) setCluster(c *api.Cluster) {
-	s.internet = netspec.Internet(c.GetSpec())
+	s.choosesWireGuard = netspec.ChoosesWireGuard(c.GetSpec())
 	if s.ula != nil && c.GetId() == s.cluster.GetId() && c.GetSubnetSize() == s.cluster.GetSubnetSize() &&
 		strings.Join(c.GetDefaultAddressPool(), ",") == strings.Join(s.cluster.GetDefaultAddressPool(), ",") {
 		return

@@ -253,8 +253,7 @@ func (s *State) network(n *api.Network) (*api.Network, *BlockedError) {
 	return n, nil
 }
 
-// networkEncryption chooses a network's encryption method and port, unless the user specified them. The choice is
-// permanent.
+// networkEncryption chooses a network's encryption method and port, unless the user specified them.
 func (s *State) networkEncryption(n *api.Network) *BlockedError {
 	options := n.GetDriverState().GetOptions()
 	if options[netspec.EncryptionOption] == "" {
@@ -283,20 +282,20 @@ func (s *State) networkEncryption(n *api.Network) *BlockedError {
 		}
 		return nil
 	}
-	for port := uint16(netspec.FirstWireGuardPort); port != 0; port++ {
+	for port := uint16(netspec.FirstWireGuardPort); port <= netspec.LastWireGuardPort; port++ {
 		published := s.ports[api.PortConfig_UDP].held[uint64(port)] > 0
 		if taken[port] == "" && !published && uint32(port) != s.cluster.GetVXLANUDPPort() {
 			options[netspec.EncryptionPortOption] = strconv.Itoa(int(port))
 			return nil
 		}
 	}
-	return blocked(AnyNetwork, "network %s: no UDP port is left in the range %d to 65535: remove unused encrypted networks",
-		nameOf(n), netspec.FirstWireGuardPort)
+	return blocked(AnyNetwork, "network %s: no UDP port is left in the range %s: remove unused encrypted networks, or choose a port with %s",
+		nameOf(n), netspec.WireGuardPorts(), netspec.EncryptionPortOption)
 }
 
 // commonEncryption returns the first method that every Skep node that is not down supports.
 func (s *State) commonEncryption() string {
-	if s.internet { // ESP does not pass NAT
+	if s.choosesWireGuard {
 		return netspec.WireGuard
 	}
 	var nodes []*api.Node

@@ -59,7 +59,7 @@ type node struct {
 	endKnown bool
 }
 
-func (n *node) addr() string { return dataAddr(n.stored) }
+func (n *node) addr() string { return DataAddr(n.stored) }
 
 // keepsSource reports whether the node can reply to clients whose source address was preserved.
 func (n *node) keepsSource() bool {
@@ -387,7 +387,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	n := m.node(id)
 	old := n.stored
 	n.stored, n.endKnown = stored, false
-	m.putHost(id, dataAddr(old), n.addr())
+	m.putHost(id, DataAddr(old), n.addr())
 	out := m.putForeign(id, stored)
 	if stored == nil && len(n.tasks) == 0 {
 		out = append(out, m.setEndpoints(id, nil)...)

@@ -23,7 +23,7 @@ func (m *Map) toPeers(networkID, nodeID string) []Notice {
 // peerChanged returns the notices for a change of a node's key or address. Its peers are notified.
 // So is the node itself if the leader derives the keys, or if it may have neighbours behind NAT: both nodes matter.
 func (m *Map) peerChanged(id string, old, now *api.Node) []Notice {
-	if dataAddr(old) == dataAddr(now) && netspec.LocalAddr(old) == netspec.LocalAddr(now) && sameKeys(old, now) {
+	if DataAddr(old) == DataAddr(now) && netspec.LocalAddr(old) == netspec.LocalAddr(now) && sameKeys(old, now) {
 		return nil
 	}
 	var out []Notice

@@ -41,10 +41,11 @@ const vniOption = netspec.VNIOption
 func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 	options := n.GetDriverState().GetOptions()
 	how, port := netspec.Encryption(n)
+	pending := netspec.EncryptionPending(n)
 	r := &skepv1.OverlayNetwork{
 		Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Internal: n.GetSpec().GetInternal(),
 		Ingress: model.Ingress(n), Attachable: n.GetSpec().GetAttachable(),
-		Encrypted: netspec.Encrypted(n), Encryption: how, EncryptionPort: uint32(port),
+		Encrypted: netspec.Encrypted(n) || pending, EncryptionPending: pending, Encryption: how, EncryptionPort: uint32(port),
 		Closed: netspec.Closed(n), Shared: netspec.Shared(n) && !model.Ingress(n),
 	}
 	if mtu, err := strconv.ParseUint(options[netspec.MTUOption], 10, 16); err == nil {
@@ -192,7 +193,7 @@ func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 		id := a.GetNetwork().GetId()
 		if out[id] == nil {
 			out[id] = &skepv1.OverlayEndpoint{
-				Key: &skepv1.EndpointKey{NetworkId: id, TaskId: n.GetId()}, NodeId: n.GetId(), NodeAddr: dataAddr(n), Addresses: a.GetAddresses(),
+				Key: &skepv1.EndpointKey{NetworkId: id, TaskId: n.GetId()}, NodeId: n.GetId(), NodeAddr: DataAddr(n), Addresses: a.GetAddresses(),
 				LeadsToPublished: foreign && model.Ingress(a.GetNetwork()),
 			}
 			if !foreign && !model.Ingress(a.GetNetwork()) {
@@ -217,7 +218,7 @@ func ownAttachments(n *api.Node) []*api.NetworkAttachment {
 // localRecord builds the record that describes a node to itself.
 func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 	r := &skepv1.LocalNode{
-		Id: n.GetId(), DataAddr: dataAddr(n), VxlanPort: m.port, Gossip: len(m.foreign) > 0, GossipPeers: m.gossipers,
+		Id: n.GetId(), DataAddr: DataAddr(n), VxlanPort: m.port, Gossip: len(m.foreign) > 0, GossipPeers: m.gossipers,
 		Internet: m.internet,
 	}
 	for _, a := range ownAttachments(n) {
@@ -235,9 +236,9 @@ func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 	return r
 }
 
-// dataAddr returns the address at which a node receives encapsulated packets. In order of preference, it
+// DataAddr returns the address at which a node receives encapsulated packets. In order of preference, it
 // is the address in DataAddrLabel, the source address of the node's session, or its manager address.
-func dataAddr(n *api.Node) string {
+func DataAddr(n *api.Node) string {
 	if a := n.GetDescription().GetEngine().GetLabels()[DataAddrLabel]; a != "" {
 		return a
 	}

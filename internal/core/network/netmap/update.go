@@ -66,6 +66,11 @@ func (m *Map) appendNetwork(u *skepv1.NetworkUpdate, sent *Sent, id, to string) 
 			sent.peers[id] = map[string]bool{}
 		}
 		m.appendPeer(u, sent, Key{Kind: Peer, Network: id}, to)
+	} else { // it may have been encrypted for a test
+		for _, nodeID := range sortedKeys(sent.peers[id]) {
+			u.RemovedPeers = append(u.RemovedPeers, &skepv1.PeerKey{NetworkId: id, NodeId: nodeID})
+		}
+		delete(sent.peers, id)
 	}
 	for _, serviceID := range sortedKeys(n.services) {
 		m.appendService(u, sent, serviceID)

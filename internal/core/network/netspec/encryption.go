@@ -1,6 +1,7 @@
 package netspec
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,8 @@ import (
 const (
 	ESP       = "esp"
 	WireGuard = "wireguard"
+	// WireGuardVXLAN keeps a network's bridges and the links of its containers, so a running network can switch to it.
+	WireGuardVXLAN = "wireguard-vxlan"
 
 	// FallbackEncryption is the method that the leader chooses if it cannot determine what all nodes support.
 	FallbackEncryption = WireGuard
@@ -44,6 +47,8 @@ func EncryptionMethods() []EncryptionMethod {
 		{Name: ESP, Title: "ESP", KeyLabel: ESPEpochLabel, Port: ESPPort, VXLAN: true, LeaderKeys: true},
 		// Container traffic goes directly through WireGuard.
 		{Name: WireGuard, Also: UserspaceWireGuard, Title: "WireGuard", KeyLabel: WireGuardKeyLabel},
+		// VXLAN packets go through WireGuard.
+		{Name: WireGuardVXLAN, Title: "WireGuard", KeyLabel: WireGuardKeyLabel, VXLAN: true},
 	}
 }
 
@@ -58,8 +63,8 @@ func EncryptionMethodOf(name string) EncryptionMethod {
 }
 
 const (
-	// EncryptionLabel is the engine label that lists the methods that a node supports: ESP, WireGuard (in the kernel)
-	// or UserspaceWireGuard.
+	// EncryptionLabel is the engine label that lists the methods that a node supports: ESP, WireGuard (in the kernel),
+	// UserspaceWireGuard or WireGuardVXLAN.
 	EncryptionLabel = "skep.encryption"
 	// UserspaceWireGuard is WireGuard implemented in user space. The protocol is the same.
 	UserspaceWireGuard = "wireguard-userspace"
@@ -80,14 +85,18 @@ const (
 	ESPPort = 21819
 	// ESPKeySize is the length of a key for ESP: 16 bytes of AES-128-GCM and the salt of RFC 4106.
 	ESPKeySize = 16 + 4
-	// FirstWireGuardPort is the first port for WireGuard networks, each of which has its own. The range avoids
-	// both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
-	FirstWireGuardPort = 21820
+	// FirstWireGuardPort and LastWireGuardPort bound the ports of WireGuard networks, each of which has its own. The range
+	// avoids both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
+	FirstWireGuardPort, LastWireGuardPort = 21820, 22819
 
-	// EncryptLabel is the cluster label that encrypts new overlay networks by default if its value is EncryptAll.
+	// EncryptLabel is the cluster label that says whether all overlay networks are encrypted. Without it, they become so
+	// when their traffic would cross a public address.
 	EncryptLabel = "skep.encrypt"
 	// EncryptAll is the value of EncryptLabel that encrypts all new overlays, including the ingress network.
 	EncryptAll = "all"
+	// EncryptNone is the value of EncryptLabel that encrypts only the networks that ask for it. The value WireGuard is
+	// like EncryptAll, with that method.
+	EncryptNone = "none"
 	// RotateLabel is the cluster label with a counter that administrators increment to rotate the keys of encrypted
 	// networks.
 	RotateLabel = "skep.encrypt.rotate"
@@ -95,8 +104,21 @@ const (
 
 // EncryptsAll reports whether new overlays of a swarm with these settings are encrypted.
 func EncryptsAll(c *api.ClusterSpec) bool {
-	return c.GetAnnotations().GetLabels()[EncryptLabel] == EncryptAll || Internet(c)
+	return EncryptSetting(c) == EncryptAll || ChoosesWireGuard(c)
 }
+
+// EncryptSetting returns the value of a swarm's EncryptLabel.
+func EncryptSetting(c *api.ClusterSpec) string { return c.GetAnnotations().GetLabels()[EncryptLabel] }
+
+// ChoosesWireGuard reports whether new overlays get WireGuard even if all nodes support ESP, which NAT and many clouds
+// drop.
+func ChoosesWireGuard(c *api.ClusterSpec) bool { return EncryptSetting(c) == WireGuard || Internet(c) }
+
+// WireGuardPorts returns the range of the ports of WireGuard networks as text.
+func WireGuardPorts() string { return fmt.Sprintf("%d-%d", FirstWireGuardPort, LastWireGuardPort) }
+
+// ByWireGuard reports whether an encryption method uses WireGuard.
+func ByWireGuard(method string) bool { return method == WireGuard || method == WireGuardVXLAN }
 
 // Encrypt requests encryption in the spec of a new network.
 func Encrypt(spec *api.NetworkSpec) {
@@ -111,16 +133,22 @@ func Encrypt(spec *api.NetworkSpec) {
 	}
 }
 
-// Encrypted reports whether encryption was requested when a network was created.
+// Encrypted reports whether a network was created with encryption, or has been encrypted since.
 func Encrypted(n *api.Network) bool {
 	_, on := n.GetSpec().GetDriverConfig().GetOptions()[EncryptedOption]
 	_, chosen := n.GetDriverState().GetOptions()[EncryptedOption]
 	return on || chosen
 }
 
+// EncryptionPending reports whether an unencrypted network has been given a method and a port, so that nodes can test them.
+func EncryptionPending(n *api.Network) bool {
+	options := n.GetDriverState().GetOptions()
+	return options[EncryptionOption] == WireGuardVXLAN && options[EncryptionPortOption] != "" && !Encrypted(n)
+}
+
 // Encryption returns a network's encryption method and UDP port, or zero values if they have not been chosen.
 func Encryption(n *api.Network) (string, uint16) {
-	if !Encrypted(n) {
+	if !Encrypted(n) && !EncryptionPending(n) {
 		return "", 0
 	}
 	options := n.GetDriverState().GetOptions()

@@ -1,6 +1,10 @@
 package netspec
 
-import "github.com/skep-dev/skep/api"
+import (
+	"net/netip"
+
+	"github.com/skep-dev/skep/api"
+)
 
 const (
 	// InternetLabel is the cluster label of a swarm whose nodes reach each other across the Internet. With the value
@@ -30,4 +34,9 @@ func LocalAddr(n *api.Node) string {
 // as a cloud's server with a public address does.
 func BehindNAT(n *api.Node) bool {
 	return LocalAddr(n) != "" && n.GetDescription().GetEngine().GetLabels()[AdvertiseAddrLabel] != n.GetStatus().GetAddr()
+}
+
+// Public reports whether an address is routed on the Internet.
+func Public(ip netip.Addr) bool {
+	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(ip)
 }

@@ -72,7 +72,7 @@ func sources() []source {
 		labelProblems,
 		reportOnly(networkLabelProblems),
 		portProblems, bindingProblems,
-		reportOnly(subnetProblems, distanceProblems, teamProblems),
+		reportOnly(unencryptedProblems, subnetProblems, distanceProblems, teamProblems),
 		routeProblems,
 		reportOnly(routerProblems, uiProblems),
 		certificateProblems, scaleProblems,

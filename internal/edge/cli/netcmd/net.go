@@ -1,4 +1,4 @@
-// Package netcmd implements `skep net`: network checks, network policies, host firewalls, key rotation and the
+// Package netcmd implements `skep net`: network checks, network policies, host firewalls, encryption and the
 // addresses of managers. The commands keep no state between runs.
 package netcmd
 
@@ -27,7 +27,8 @@ does not respond. To create and remove networks, use docker network.`,
   skep net policy`,
 		Args: cmdutil.Args(0, 0),
 	}
-	c.AddCommand(netCheckCommand(a), netAllowCommand(a), netPolicyCommand(a), rotateKeysCommand(a), netFindCommand(a), netDistanceCommand(a))
+	c.AddCommand(netCheckCommand(a), netAllowCommand(a), netPolicyCommand(a), encryptCommand(a), rotateKeysCommand(a))
+	c.AddCommand(netFindCommand(a), netDistanceCommand(a))
 	return c
 }
 

@@ -19,7 +19,10 @@ const internetHeartbeat = 5 * time.Second
 
 // swarmSpec returns the settings of a new swarm.
 func (o upOptions) swarmSpec() swarm.Spec {
-	spec := cmdutil.SwarmSpec(o.encrypt)
+	var spec swarm.Spec
+	if o.encrypt != "" {
+		spec.Labels = map[string]string{netspec.EncryptLabel: o.encrypt}
+	}
 	if o.internet {
 		return withInternet(spec)
 	}
@@ -50,7 +53,6 @@ func ensureInternet(ctx context.Context, a *cmdutil.App, c *client.Client) error
 	if err != nil {
 		return fmt.Errorf("apply --internet to the swarm: %w", err)
 	}
-	a.Infof("WireGuard encrypts every overlay network: on public nodes, open one UDP port for each network, from %d up",
-		netspec.FirstWireGuardPort)
+	a.Infof("WireGuard encrypts every overlay network: on public nodes, open UDP ports %s", netspec.WireGuardPorts())
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
@@ -53,7 +54,8 @@ type upOptions struct {
 	daemon  daemonconfig.Daemon
 	join    string
 	noSwarm bool
-	encrypt bool
+	// encrypt is the value of netspec.EncryptLabel that --encrypt-all asks for; empty without that flag.
+	encrypt string
 	// internet is set for a swarm that spans the Internet.
 	internet bool
 	// dataPort is the UDP port of a new swarm's overlay networks, zero for the usual one.
@@ -69,6 +71,7 @@ type upOptions struct {
 
 func upCommand(a *cmdutil.App) *cobra.Command {
 	var o upOptions
+	var encryptAll bool
 	c := &cobra.Command{
 		Use:   "up [--join TOKEN ADDR…]",
 		Short: "Start a node on this host, and create or join a swarm",
@@ -80,12 +83,15 @@ daemon: containers keep running when it restarts. Elsewhere the node is a backgr
 log is skep.log in the data directory; at 32 MB it is moved to skep.log.1.
 
 The command takes every flag of skep daemon, and the daemon reads its configuration file. If the
-node is already running in a swarm, the command applies only --open-firewall and --internet. To change its
-other flags, run skep down and then skep up again.
+node is already running in a swarm, the command applies only --open-firewall, --encrypt-all and --internet.
+To change its other flags, run skep down and then skep up again.
 
 Without --advertise-addr, a new swarm uses this host's private network, or else the address of the
 default route; with --internet, it prefers the default route. A node that joins uses the address from which
 it reaches the manager.
+
+When a second node joins and one of the two has a public address, the swarm tests the path and then encrypts all
+overlay networks with WireGuard. No task restarts. --encrypt-all=false on the first node prevents that.
 
 The command changes this host's firewall only with --open-firewall. A manager whose own firewall
 blocks TCP port 2377 joins as a worker, and becomes a manager after skep net allow.`,
@@ -101,11 +107,19 @@ blocks TCP port 2377 joins as a worker, and becomes a manager after skep net all
   # Open this host's firewall, and keep the token out of the process list
   skep up --open-firewall --join - 10.0.0.5 < token.txt`,
 		Args: func(c *cobra.Command, given []string) error {
+			if c.Flags().Changed("encrypt-all") {
+				o.encrypt = netspec.EncryptNone
+			}
+			if encryptAll {
+				o.encrypt = netspec.EncryptAll
+			}
 			switch {
 			case o.join != "" && len(given) == 0:
 				return errors.New("--join needs the address of a manager: skep up --join TOKEN ADDR")
-			case o.encrypt && (o.join != "" || o.noSwarm):
-				return errors.New("--encrypt-all is for a new swarm: a node that joins a swarm uses the setting of that swarm")
+			case o.encrypt != "" && (o.join != "" || o.noSwarm):
+				return errors.New("--encrypt-all is for a swarm's first node: a node that joins a swarm uses the setting of that swarm")
+			case o.encrypt == netspec.EncryptNone && o.internet:
+				return errors.New("--internet encrypts every overlay network: leave out --encrypt-all=false")
 			case o.internet && (o.join != "" || o.noSwarm):
 				return errors.New("--internet is for a swarm's first node: a node that joins a swarm uses the setting of that swarm")
 			case o.dataPort != 0 && (o.join != "" || o.noSwarm):
@@ -137,8 +151,8 @@ blocks TCP port 2377 joins as a worker, and becomes a manager after skep net all
 	c.Flags().BoolVar(&o.openFirewall, openFirewallFlag, false,
 		"allow container and swarm traffic through this host's firewalls, as skep net allow does")
 	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "do not create or join a swarm; run docker swarm init or join later")
-	c.Flags().BoolVar(&o.encrypt, "encrypt-all", false,
-		"encrypt every overlay network of the new swarm, including the ingress network, as --opt encrypted does for one")
+	c.Flags().BoolVar(&encryptAll, "encrypt-all", false,
+		"encrypt every overlay network, also between private addresses; with =false, not even between public ones")
 	c.Flags().BoolVar(&o.internet, "internet", false,
 		"let nodes join from behind NAT and from other providers, and encrypt every overlay network with WireGuard")
 	c.Flags().Uint32Var(&o.dataPort, "data-path-port", 0, "UDP port of the new swarm's overlay networks, from 1024 to 49151 (default 4789)")
@@ -201,6 +215,9 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 		if err := initOrJoin(ctx, a, c, o, managers); err != nil {
 			return err
 		}
+	}
+	if err := applyEncryptAll(ctx, a, c, o.encrypt); err != nil {
+		return err
 	}
 	if o.internet {
 		if err := ensureInternet(ctx, a, c); err != nil {

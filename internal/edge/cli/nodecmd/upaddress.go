@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/platform/hostaddr"
@@ -56,10 +57,11 @@ func advertiseAddr(a *cmdutil.App, o upOptions) (string, error) {
 		a.Infof("this host also has %s; to switch, run skep down, and then skep up with --advertise-addr", strings.Join(others, ", "))
 	}
 	switch {
-	case o.internet && !hostaddr.Public(chosen.IP):
+	case o.internet && !netspec.Public(chosen.IP):
 		a.Infof("nodes at other sites cannot reach %s: run skep down, and then skep up with the public address as --advertise-addr", chosen.IP)
-	case !o.internet && !o.encrypt:
-		warnIfPublic(a, chosen.IP)
+	case !o.internet && o.encrypt == "" && netspec.Public(chosen.IP):
+		a.Infof("%s is a public address, so WireGuard will encrypt the traffic to other nodes: allow UDP ports %s between them",
+			chosen.IP, netspec.WireGuardPorts())
 	}
 	return chosen.IP.String(), nil
 }
@@ -68,12 +70,5 @@ func advertiseAddr(a *cmdutil.App, o upOptions) (string, error) {
 func printJoinAddress(a *cmdutil.App, addr string) {
 	if ip, err := netip.ParseAddr(addr); err == nil {
 		a.Infof("advertising %s to other nodes, because this host reaches the manager from it", ip)
-		warnIfPublic(a, ip)
-	}
-}
-
-func warnIfPublic(a *cmdutil.App, ip netip.Addr) {
-	if hostaddr.Public(ip) {
-		a.Infof("%s is a public address: others may read the traffic between nodes, except on encrypted overlay networks", ip)
 	}
 }

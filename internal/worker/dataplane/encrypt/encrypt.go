@@ -1,16 +1,18 @@
 // Package encrypt carries overlay networks between nodes, encrypted where a network asks for it.
 //
-// Each encrypted network has one method, which the leader chose when the network was created: package esp or package
+// Each encrypted network has one method, which the leader has chosen: package esp or package
 // wireguard. Methods holds this node's methods, and the data plane consults it for every overlay network, including
 // unencrypted ones. Nothing outside this directory depends on how a network is encrypted.
 //
 // An encrypted network never sends a plaintext packet. A method that cannot encrypt returns an error, and the data
-// plane creates no links for that network.
+// plane creates no links for that network. While the encryption of a running network is pending, its method is set up
+// only for probes.
 //
 // Each method owns its kernel objects and its saved state. None has a lock: the data plane serializes all calls.
 package encrypt
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/vishvananda/netlink"
@@ -18,6 +20,7 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -79,10 +82,10 @@ type Plan struct {
 
 // Transport is how the packets of one network get from node to node.
 type Transport struct {
-	// Apart is set for a network with its own namespace; Switch is that namespace once it is open. All other networks
-	// share one switch.
-	Apart  bool
+	// Switch is the namespace of the network's WireGuard device, once it is open. Apart is set if the links of the
+	// network's containers are there too. Those of all other networks are in one shared switch.
 	Switch *kernel.Switch
+	Apart  bool
 	// Out is the link to all other nodes in a Switch that routes. Other networks have VXLAN devices.
 	Out int
 	// Device is the name prefix of the network's VXLAN devices. Port is their UDP port; zero means the port of
@@ -102,4 +105,24 @@ type Transport struct {
 	// Blocked is why the node currently cannot join the ingress network, or nil. All nodes are in that network, so
 	// one that cannot join must not block the others.
 	Blocked error
+}
+
+// MinMTU6 is the minimum MTU of an IPv6 link.
+const MinMTU6 = 1280
+
+// ContainerMTU returns the MTU of a network's containers, given the inner MTU of unencrypted VXLAN.
+func (t Transport) ContainerMTU(n *skepv1.OverlayNetwork, vxlan int) int {
+	if n.GetEncryption() == netspec.WireGuardVXLAN {
+		// The option was chosen for the path of unencrypted packets. A link with less than MinMTU6 would lose its IPv6
+		// addresses, so the hosts rather fragment its largest packets.
+		plain := cmp.Or(int(n.GetMtu()), vxlan)
+		if kernel.HasIPv6Subnet(n) {
+			return max(t.MTU(plain), min(plain, MinMTU6))
+		}
+		return t.MTU(plain)
+	}
+	if n.GetMtu() == 0 {
+		return t.MTU(vxlan)
+	}
+	return int(n.GetMtu())
 }

@@ -16,11 +16,19 @@ import (
 // directly, an encrypted one through its Method.
 type Methods []Named
 
-// Named is a Method with the name by which networks refer to it, that of a netspec.EncryptionMethod.
+// Named is a Method with the names by which networks refer to it, those of netspec.EncryptionMethods.
 type Named struct {
-	Name string
+	Names []string
 	Method
 }
+
+// encrypts reports whether a network uses the method.
+func (m Named) encrypts(n *skepv1.OverlayNetwork) bool {
+	return n.GetEncrypted() && slices.Contains(m.Names, n.GetEncryption())
+}
+
+// isPlain reports whether the traffic of a network's containers is unencrypted.
+func isPlain(n *skepv1.OverlayNetwork) bool { return !n.GetEncrypted() || n.GetEncryptionPending() }
 
 // Labels returns the engine labels of all methods; none if the node cannot encrypt.
 func (ms Methods) Labels() []string {
@@ -42,11 +50,11 @@ func (ms Methods) Labels() []string {
 
 // Transport is Method.Transport for any network.
 func (ms Methods) Transport(node *skepv1.LocalNode, n *skepv1.OverlayNetwork) (Transport, error) {
-	if !n.GetEncrypted() {
+	if isPlain(n) {
 		return Transport{Device: "vx", MTU: clearMTU}, nil
 	}
 	for _, m := range ms {
-		if m.Name == n.GetEncryption() {
+		if m.encrypts(n) {
 			return m.Transport(node, n)
 		}
 	}
@@ -61,9 +69,9 @@ func clearMTU(vxlan int) int { return vxlan }
 func (ms Methods) Ensure(p Plan, networks []*skepv1.OverlayNetwork, r *kernel.Report) (ready []*skepv1.OverlayNetwork, err error) {
 	var errs []error
 	for _, n := range networks {
-		if !n.GetEncrypted() {
+		if isPlain(n) {
 			ready = append(ready, n)
-		} else if !slices.ContainsFunc(ms, func(m Named) bool { return m.Name == n.GetEncryption() }) {
+		} else if !slices.ContainsFunc(ms, func(m Named) bool { return m.encrypts(n) }) {
 			_, err := ms.Transport(p.Node(), n)
 			errs = append(errs, err)
 		}
@@ -75,7 +83,8 @@ func (ms Methods) Ensure(p Plan, networks []*skepv1.OverlayNetwork, r *kernel.Re
 		}
 		r.At(ids(own)...)
 		encrypted, err := m.Ensure(p, own, r)
-		ready, errs = append(ready, encrypted...), append(errs, err)
+		ready = append(ready, slices.DeleteFunc(encrypted, isPlain)...)
+		errs = append(errs, err)
 	}
 	return ready, errors.Join(errs...)
 }
@@ -84,7 +93,7 @@ func (ms Methods) Ensure(p Plan, networks []*skepv1.OverlayNetwork, r *kernel.Re
 func (m Named) own(networks []*skepv1.OverlayNetwork) []*skepv1.OverlayNetwork {
 	var out []*skepv1.OverlayNetwork
 	for _, n := range networks {
-		if n.GetEncrypted() && n.GetEncryption() == m.Name {
+		if m.encrypts(n) {
 			out = append(out, n)
 		}
 	}

@@ -47,7 +47,7 @@ func TestNeverUnencrypted(t *testing.T) {
 	undecided := network("undecided", "")
 	undecided.Encrypted = true
 	works, fails := &fake{}, &fake{broken: broken}
-	ms := Methods{{"works", works}, {"fails", fails}}
+	ms := Methods{{[]string{"works"}, works}, {[]string{"fails"}, fails}}
 	all := []*skepv1.OverlayNetwork{
 		network("clear", ""), network("a", "works"), network("b", "fails"), network("c", "later"), undecided, network("d", "works"),
 	}
@@ -77,12 +77,43 @@ func TestLabels(t *testing.T) {
 		want    []string
 	}{
 		{},
-		{Methods{{"s", silent}}, nil},
-		{Methods{{"o", one}, {"s", silent}}, []string{netspec.EncryptionLabel + "=one", "epoch=2", "key=1"}},
-		{Methods{{"o", one}, {"t", two}}, []string{netspec.EncryptionLabel + "=one,two,three", "epoch=2", "key=3"}},
+		{Methods{{[]string{"s"}, silent}}, nil},
+		{Methods{{[]string{"o"}, one}, {[]string{"s"}, silent}}, []string{netspec.EncryptionLabel + "=one", "epoch=2", "key=1"}},
+		{Methods{{[]string{"o"}, one}, {[]string{"t"}, two}}, []string{netspec.EncryptionLabel + "=one,two,three", "epoch=2", "key=3"}},
 	} {
 		if got := c.methods.Labels(); !slices.Equal(got, c.want) {
 			t.Errorf("%q, want %q", got, c.want)
+		}
+	}
+}
+
+// A network whose encryption is pending keeps its unencrypted links, even if its method is broken.
+func TestPendingEncryption(t *testing.T) {
+	for _, broken := range []error{nil, errors.New("broken")} {
+		method, n := &fake{broken: broken}, network("a", "fake")
+		n.EncryptionPending = true
+		ms := Methods{{[]string{"fake"}, method}}
+		ready, err := ms.Ensure(Plan{State: netplan.NewState()}, []*skepv1.OverlayNetwork{n}, &kernel.Report{Repair: true})
+		if len(ready) != 1 || len(method.asked) != 1 || !errors.Is(err, broken) {
+			t.Errorf("%q are ready and %q set up: %v", ids(ready), method.asked, err)
+		}
+		if transport, err := ms.Transport(nil, n); err != nil || transport.Device != "vx" {
+			t.Errorf("the device is %q: %v", transport.Device, err)
+		}
+	}
+}
+
+func TestContainerMTU(t *testing.T) {
+	transport := Transport{MTU: func(vxlan int) int { return vxlan - 80 }}
+	ipv6 := []*skepv1.OverlaySubnet{{Subnet: "fd00::/64"}}
+	for want, n := range map[int]*skepv1.OverlayNetwork{
+		1370: {Encryption: netspec.WireGuardVXLAN},
+		1400: {Encryption: netspec.WireGuard, Mtu: 1400},
+		1220: {Encryption: netspec.WireGuardVXLAN, Mtu: 1300},
+		1280: {Encryption: netspec.WireGuardVXLAN, Mtu: 1300, Subnets: ipv6},
+	} {
+		if got := transport.ContainerMTU(n, 1450); got != want {
+			t.Errorf("%v has the MTU %d, want %d", n, got, want)
 		}
 	}
 }

@@ -68,7 +68,12 @@ func (f *Switch) Close() {
 }
 
 // EnsureSegments creates or repairs a bridge and a VXLAN device, modelled on want, for each segment of a network.
-func (f *Switch) EnsureSegments(n *skepv1.OverlayNetwork, letters string, want netlink.Vxlan, x *Report) error {
+// The devices send and receive in the namespace of tunnel, unless that is nil.
+func (f *Switch) EnsureSegments(n *skepv1.OverlayNetwork, letters string, want netlink.Vxlan, tunnel *Switch, x *Report) error {
+	sockets := f.sockets
+	if tunnel != nil {
+		sockets = tunnel.Handle
+	}
 	var errs []error
 	for _, g := range netplan.Segments(n) {
 		what := fmt.Sprintf("network %s, VXLAN %d", n.GetName(), g.VNI)
@@ -78,12 +83,12 @@ func (f *Switch) EnsureSegments(n *skepv1.OverlayNetwork, letters string, want n
 			continue
 		}
 		want.Name, want.VxlanId, want.Proxy = DeviceName(letters, g.VNI), int(g.VNI), true
-		vxlan, err := f.ensureVXLAN(bridge, &want, x, what)
+		vxlan, err := f.ensureVXLAN(sockets, bridge, &want, x, what)
 		if err != nil || vxlan == nil {
 			errs = append(errs, err)
 			continue
 		}
-		if hasIPv6(n) {
+		if HasIPv6Subnet(n) {
 			errs = append(errs, f.ensureIPv6(want.Name, x, what))
 		}
 		f.Links[g.VNI] = Segment{Bridge: bridge.Attrs().Index, VXLAN: vxlan.Attrs().Index}
@@ -145,7 +150,8 @@ func (f *Switch) EnsureBridge(vni uint32, mtu int, x *Report, what string) (netl
 	return link, EnsureMTU(f.Handle, link, mtu, x, what)
 }
 
-func hasIPv6(n *skepv1.OverlayNetwork) bool {
+// HasIPv6Subnet reports whether a network has IPv6.
+func HasIPv6Subnet(n *skepv1.OverlayNetwork) bool {
 	return slices.ContainsFunc(n.GetSubnets(), func(s *skepv1.OverlaySubnet) bool { return strings.Contains(s.GetSubnet(), ":") })
 }
 
@@ -165,7 +171,7 @@ func (f *Switch) ensureIPv6(device string, x *Report, what string) error {
 	})
 }
 
-func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report, what string) (netlink.Link, error) {
+func (f *Switch) ensureVXLAN(sockets *netlink.Handle, bridge netlink.Link, want *netlink.Vxlan, x *Report, what string) (netlink.Link, error) {
 	link, err := f.Find(want.Name)
 	if err != nil {
 		return nil, err
@@ -188,7 +194,7 @@ func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report
 		// Made from the namespace that its socket stays in.
 		made := *want
 		made.Namespace, made.PortLow, made.PortHigh = netlink.NsFd(int(f.NS)), FirstSourcePort, LastSourcePort
-		switch err := f.sockets.LinkAdd(&made); {
+		switch err := sockets.LinkAdd(&made); {
 		case errors.Is(err, syscall.EEXIST), errors.Is(err, syscall.EADDRINUSE):
 			// The kernel delivers packets to only one device for each port and VNI.
 			return nil, fmt.Errorf("make %s: UDP port %d of this machine belongs to another program's overlay networks, "+
@@ -218,7 +224,7 @@ func (f *Switch) ensureVXLAN(bridge netlink.Link, want *netlink.Vxlan, x *Report
 	return link, nil
 }
 
-// KeepOnly removes the segment links that are not in names. A network that is recreated with another transport keeps
+// KeepOnly removes the segment links that are not in names. A network that gets another transport keeps
 // its VNI, so the old one's devices must not remain in its bridge.
 func (f *Switch) KeepOnly(names map[string]bool, x *Report) error {
 	links, err := Dump(func() ([]netlink.Link, error) { return f.Handle.LinkList() })

@@ -124,22 +124,23 @@ func (m *Method) remove(path string) error {
 func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, map[device.Key]netip.AddrPort) {
 	want := device.Config{Private: m.private, Port: uint16(n.GetEncryptionPort()), Peers: map[device.Key]device.Peer{}}
 	at := map[device.Key]netip.AddrPort{}
-	var keepalive time.Duration
-	if p.Node().GetInternet() {
-		keepalive = internetKeepalive
-	}
+	own, _ := netip.ParseAddr(p.Node().GetDataAddr())
+	onInternet := p.Node().GetInternet() || netspec.Public(own)
 	for _, p := range p.Peers(n.GetId()) {
 		if len(p.Public) != len(device.Key{}) || !p.Addr.IsValid() {
 			continue // a node without usable encryption parameters is sent nothing
 		}
-		peer := device.Peer{Endpoint: netip.AddrPortFrom(p.Addr, want.Port), Keepalive: keepalive}
+		peer := device.Peer{Endpoint: netip.AddrPortFrom(p.Addr, want.Port)}
+		if onInternet || netspec.Public(p.Addr) {
+			peer.Keepalive = internetKeepalive
+		}
 		if len(p.Preshared) == len(peer.Preshared) {
 			peer.Preshared = device.Key(p.Preshared)
 		}
-		if n.GetIngress() {
+		if carriesVXLAN(n) {
 			p.Addresses = nil
 		}
-		// Outside the ingress network, only probes use the node's tunnel address.
+		// In a routed network, only probes use the node's tunnel address.
 		for _, a := range append(p.Addresses, netplan.TunnelAddr(p.Node)) {
 			peer.Allowed = append(peer.Allowed, netip.PrefixFrom(a, a.BitLen()))
 		}
@@ -177,7 +178,7 @@ func (m *Method) ensurePeers(w *network, p encrypt.Plan, n *skepv1.OverlayNetwor
 	case errors.Is(err, unix.EADDRINUSE):
 		err = model.Errorf(model.Conflict, "network %s: UDP port %d is in use on this node: free it, or create the network with another --opt %s",
 			w.name, want.Port, netspec.EncryptionPortOption)
-		if n.GetIngress() { // every node is in it, and the others must not wait for this one
+		if n.GetIngress() && !n.GetEncryptionPending() { // every node is in it, and the others must not wait for this one
 			w.blocked, err = err, nil
 		}
 		return !all, err

@@ -11,6 +11,9 @@
 // through WireGuard, in which each node has an address derived from its id. The VXLAN devices' sockets are in that
 // namespace, so they are reachable only through the tunnel.
 //
+// A network that is encrypted in place (netspec.WireGuardVXLAN) has such a tunnel too. Its bridges, its VXLAN devices
+// and the links of its containers stay in the shared switch, and only the devices' sockets are in its namespace.
+//
 // Keys. A node generates its own private key and keeps it only in memory, in the devices: a restarted daemon reads it
 // back from them, and a rebooted node generates a new one. Each pair of nodes in a network also shares a preshared key,
 // which the leader derives. Sessions are rekeyed every two minutes with the current preshared key, and keep working
@@ -28,6 +31,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -50,7 +54,7 @@ type Method struct {
 	node     encrypt.Node
 	program  []string // runs a userspace device
 	can      []string // available implementations: netspec.WireGuard, netspec.UserspaceWireGuard
-	ipv6     bool     // the kernel has IPv6, which the ingress network needs
+	ipv6     bool     // the kernel has IPv6, which the tunnels for VXLAN need
 	private  device.Key
 	networks map[string]*network // the open ones, by id
 }
@@ -131,17 +135,29 @@ func socket(path string) string { return path + ".sock" }
 func (m *Method) Labels() []string {
 	public := m.private.Public()
 	labels := []string{fmt.Sprintf("%s=%x", netspec.WireGuardKeyLabel, public[:])}
-	if len(m.can) > 0 {
-		labels = append(labels, netspec.EncryptionLabel+"="+strings.Join(m.can, ","))
+	if len(m.can) == 0 {
+		return labels
 	}
-	return labels
+	can := m.can
+	if m.ipv6 {
+		can = append(slices.Clip(can), netspec.WireGuardVXLAN)
+	}
+	return append(labels, netspec.EncryptionLabel+"="+strings.Join(can, ","))
+}
+
+// carriesVXLAN reports whether a network's device carries VXLAN packets between nodes, rather than those of containers.
+func carriesVXLAN(n *skepv1.OverlayNetwork) bool {
+	return n.GetIngress() || n.GetEncryption() == netspec.WireGuardVXLAN
 }
 
 // Transport implements encrypt.Method.
 func (m *Method) Transport(_ *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encrypt.Transport, error) {
 	t := encrypt.Transport{Apart: true, MTU: routedMTU}
-	if n.GetIngress() {
+	if carriesVXLAN(n) {
 		t.Device, t.Tunnel, t.MTU, t.Overhead = "vx", true, bridgedMTU, vxlanExtra6
+	}
+	if n.GetEncryption() == netspec.WireGuardVXLAN {
+		t.Apart, t.Device = false, "wx" // the unencrypted device is still there when this one is created
 	}
 	if w := m.networks[n.GetId()]; w != nil {
 		if t.Switch, t.Blocked = w.Switch, w.blocked; w.link != nil {
@@ -154,7 +170,7 @@ func (m *Method) Transport(_ *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encry
 	switch {
 	case n.GetEncryptionPort() == 0:
 		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %q, but has no UDP port for that", n.GetName(), n.GetEncryption())
-	case n.GetIngress() && !m.ipv6:
+	case t.Tunnel && !m.ipv6:
 		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %s, for which this node's kernel lacks IPv6", n.GetName(),
 			n.GetEncryption())
 	case len(m.can) == 0:
@@ -190,12 +206,9 @@ func (m *Method) ensure(p encrypt.Plan, n *skepv1.OverlayNetwork, r *kernel.Repo
 	if err != nil {
 		return false, err
 	}
-	mtu := t.MTU(vxlan)
-	if n.GetMtu() != 0 {
-		mtu = int(n.GetMtu())
-	}
+	mtu := t.ContainerMTU(n, vxlan)
 	if t.Tunnel {
-		mtu = max(mtu+vxlanExtra6, minMTU6)
+		mtu = max(mtu+vxlanExtra6, encrypt.MinMTU6)
 	}
 	if w.link, err = m.ensureLink(w, mtu, r); err != nil || w.link == nil {
 		return false, err
@@ -230,10 +243,10 @@ func (m *Method) open(n *skepv1.OverlayNetwork, r *kernel.Report) (*network, err
 		return nil, err
 	}
 	w := &network{Switch: kernel.NewSwitch(space, space.Handle), id: n.GetId(), name: n.GetName(), peers: map[device.Key]netip.AddrPort{}}
-	w.Routed = !n.GetIngress()
-	setUp := routesOnly
-	if n.GetIngress() {
-		setUp = kernel.BridgesOnly
+	w.Routed = !carriesVXLAN(n)
+	setUp := kernel.BridgesOnly
+	if w.Routed {
+		setUp = routesOnly
 	}
 	if err := kernel.Within(w.NS, setUp); err != nil {
 		w.close()
@@ -270,7 +283,7 @@ func (m *Method) Update(p encrypt.Plan, u netplan.Plan, all bool) (held bool, er
 func (m *Method) Tidy(p encrypt.Plan, r *kernel.Report) error {
 	keep := map[string]bool{}
 	for _, n := range p.Networks {
-		if n.GetEncryption() == netspec.WireGuard {
+		if netspec.ByWireGuard(n.GetEncryption()) {
 			keep[filepath.Base(m.path(n.GetId()))] = true
 		}
 	}

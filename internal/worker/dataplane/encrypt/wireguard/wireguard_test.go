@@ -30,7 +30,7 @@ func TestMTU(t *testing.T) {
 }
 
 // A device's peers are the nodes that have published their keys. It accepts from each only the addresses that managers
-// assigned there.
+// assigned there. Between public addresses, it sends keepalives.
 func TestWant(t *testing.T) {
 	s, private := netplan.NewState(), device.Key{1}
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
@@ -59,7 +59,7 @@ func TestWant(t *testing.T) {
 	node := netip.PrefixFrom(netplan.TunnelAddr("there"), 128)
 	for id, behind := range map[string][]netip.Prefix{"sealed": {netip.MustParsePrefix("10.0.8.3/32"), node}, "ingress": {node}} {
 		want := device.Config{Private: private, Port: 21820, Peers: map[device.Key]device.Peer{
-			device.Key(key(2)): {Preshared: device.Key(key(9)), Endpoint: at, Allowed: behind},
+			device.Key(key(2)): {Preshared: device.Key(key(9)), Endpoint: at, Allowed: behind, Keepalive: internetKeepalive},
 		}}
 		got, where := m.want(encrypt.Plan{State: s}, s.Network(id))
 		if d := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Prefix{}, netip.AddrPort{})); d != "" || where[device.Key(key(2))] != at {

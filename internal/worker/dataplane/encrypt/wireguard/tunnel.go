@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
@@ -18,8 +19,6 @@ const (
 	extra = 10
 	// vxlanExtra6 is the overhead of VXLAN over IPv6.
 	vxlanExtra6 = 70
-	// minMTU6 is the minimum MTU of an IPv6 link.
-	minMTU6 = 1280
 	// block is the multiple to which WireGuard pads packets, up to the link's MTU.
 	block = 16
 )
@@ -28,18 +27,18 @@ const (
 // VXLAN.
 func routedMTU(vxlan int) int { return vxlan - extra }
 
-// bridgedMTU returns the MTU of the ingress network, which runs VXLAN over IPv6 inside WireGuard. The WireGuard link
+// bridgedMTU returns the MTU of a network that runs VXLAN over IPv6 inside WireGuard. The WireGuard link
 // cannot have an MTU below 1280, so on a smaller path it could pad packets beyond what fits; the available size is then
 // rounded down to a multiple of block.
 func bridgedMTU(vxlan int) int {
 	left := vxlan - extra
-	if left < minMTU6 {
+	if left < encrypt.MinMTU6 {
 		left -= left % block
 	}
 	return left - vxlanExtra6
 }
 
-// ensureAddress gives the ingress network's device the node's tunnel address and a route to the other nodes.
+// ensureAddress gives a device that carries VXLAN the node's tunnel address and a route to the other nodes.
 func (w *network) ensureAddress(own netip.Addr, r *kernel.Report) error {
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return w.Handle.AddrList(w.link, netlink.FAMILY_V6) })
 	if err != nil {

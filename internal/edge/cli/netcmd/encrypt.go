@@ -1,0 +1,42 @@
+package netcmd
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+func encryptCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "encrypt",
+		Short: "Encrypt all overlay networks, without restarting any task",
+		Long: `Encrypt the traffic between nodes with WireGuard: in every unencrypted overlay network, including the ingress
+network, and in all future ones. Tasks keep running, and their connections stay open.
+
+The nodes first set up WireGuard and send test packets through it. If a path is blocked, a node is down, or the
+swarm has a Docker Engine, the command changes nothing. Each network gets a UDP port from ` + netspec.WireGuardPorts() + `, so
+allow that range between the nodes.
+
+The MTU of the existing networks falls by 80 bytes. A network stays encrypted until it is removed.`,
+		Example: `  skep net encrypt`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			request := cmdutil.With((*skepclient.Client).EncryptNetworks, new(skepv1.EncryptNetworksRequest))
+			return cmdutil.Show(c.Context(), a, request, func(done *skepv1.EncryptNetworksResponse) error {
+				if len(done.GetNetworks()) == 0 {
+					a.Infof("all overlay networks are already encrypted")
+				} else {
+					a.Infof("encrypted %s: %s", phrase.Plural(len(done.GetNetworks()), "network"), strings.Join(done.GetNetworks(), ", "))
+				}
+				a.Infof("new networks are encrypted too: keep UDP ports %d-%d open between the nodes", done.GetFirstPort(), done.GetLastPort())
+				return nil
+			})
+		},
+	}
+}
