@@ -180,6 +180,10 @@ func (r *managerRole) register(m *member) {
 	operations := ops.Config{State: r.replica, Membership: r.replica, External: external, SecretDriver: plugins.CheckSecretDriver}
 	status := insight.New(r.replica, r.replica)
 	status.Clock, status.RoundTrip, status.Clones = m.cfg.Clock, r.replica.RoundTrip, dispatch.Clones
+	var routed func(*api.Task) bool
+	if m.cfg.Networks != nil { // otherwise not even this node would report what it has programmed
+		routed, status.Lagging = dispatch.Routed, dispatch.Lagging
+	}
 	registerer.MustRegister(status.Metrics())
 	https := certificates.New(certificates.Config{
 		State: r.replica, Services: ops.New(operations), AwaitRouters: dispatch.AwaitRouters, Log: r.log, Clock: m.cfg.Clock,
@@ -210,7 +214,7 @@ func (r *managerRole) register(m *member) {
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
-		Traffic: usage.Traffic, Responses: responses.Of,
+		Traffic: usage.Traffic, Responses: responses.Of, Routed: routed, RoutedChanged: dispatch.RoutedChanged(),
 	})
 	for _, s := range []*grpc.Server{r.server, r.local.Server} {
 		api.RegisterRaftServer(s, r.replica.RaftServer())
@@ -227,7 +231,7 @@ func (r *managerRole) register(m *member) {
 		api.RegisterLogsServer(s, broker)
 		features.Register(s, operations, features.Nodes{
 			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
-			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs, DeploymentProgress: progress,
+			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs, DeploymentProgress: progress, Routed: routed,
 		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)
@@ -251,6 +255,7 @@ func (r *managerRole) register(m *member) {
 	if m.cfg.server != nil {
 		deployments := deployer.Deployer{
 			State: r.replica, Services: m.cfg.server, Logs: r.deploymentLogs, Progress: progress, Observe: status.Observations, Log: r.log,
+			Routed: routed,
 		}
 		r.lead = append(r.lead, deployments.Run)
 	}

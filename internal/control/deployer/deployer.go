@@ -40,7 +40,7 @@ type Services interface {
 	WriteService(ctx context.Context, run *skepv1.Deployment, w *deployplan.Write) (warnings []string, err error)
 }
 
-// Deployer runs deployments. All fields but Logs, Progress and Observe are required.
+// Deployer runs deployments. All fields but Logs, Progress, Observe and Routed are required.
 type Deployer struct {
 	State    replica.State
 	Services Services
@@ -48,7 +48,9 @@ type Deployer struct {
 	Progress *deployprogress.Board
 	// Observe returns what the nodes report.
 	Observe func() *skepv1.Observations
-	Log     *slog.Logger
+	// Routed reports whether the nodes route to a task, as in orch.View.
+	Routed func(*api.Task) bool
+	Log    *slog.Logger
 }
 
 // job is a deployment to run, or else an attempt of a client that has not submitted one yet.

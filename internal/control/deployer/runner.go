@@ -110,7 +110,7 @@ func (r *runner) sleep(ctx context.Context, until time.Time) {
 // lost, the rollouts are still judged.
 func (r *runner) complete(ctx context.Context) deployplan.View {
 	v, s := r.view, r.cursor.Snapshot()
-	v.State, v.Visible, v.Stack, v.ID = s, s, r.stack, r.deploymentID
+	v.State, v.Visible, v.Stack, v.ID, v.Routed = s, s, r.stack, r.deploymentID, r.Routed
 	run := deployments.Find(s, r.stack, r.deploymentID)
 	if run == nil {
 		return v

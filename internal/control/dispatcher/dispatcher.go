@@ -133,6 +133,7 @@ type node struct {
 func New(cfg Config) *Dispatcher {
 	d := &Dispatcher{cfg: cfg, metrics: newMetrics(cfg.Registerer)}
 	d.networks = &networks{d: d}
+	d.networks.arrivals.finished = make(chan struct{}, 1)
 	return d
 }
 

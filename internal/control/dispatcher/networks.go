@@ -36,6 +36,7 @@ type networks struct {
 	leaving  map[string]*leaving // by task
 	checks   map[string]*check   // by id
 	uptake   uptake
+	arrivals arrivals
 	changed  chan struct{} // closed when a condition of await may have changed; nil without waiters
 }
 
@@ -120,6 +121,7 @@ func (n *networks) begin(cursor *replica.Cursor) {
 	var routed routemap.Changes
 	n.routes, routed = routemap.New(s)
 	n.routesChanged(routed)
+	n.restartArrivals(s)
 	for t := range s.Tasks() {
 		if n.table.ToStop(t.GetId()) {
 			n.leave(t) // acknowledgements sent to the previous leader are unknown
@@ -131,6 +133,7 @@ func (n *networks) end() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.table, n.routes, n.watchers, n.leaving, n.checks = nil, nil, nil, nil, nil
+	n.arrivals.reset()
 }
 
 // apply applies events to the table and wakes the affected streams.
@@ -159,6 +162,7 @@ func (n *networks) apply(events []model.Event, s *store.Snapshot) {
 	}
 	changes := n.routes.Apply(s, events)
 	n.routesChanged(changes)
+	n.trackArrivals(events, s)
 	if len(changes.Ports) > 0 { // a route may have lost its last task
 		for id, l := range n.leaving {
 			n.cutDrain(id, l)
@@ -181,7 +185,7 @@ func (n *networks) notify(notices []netmap.Notice) {
 
 // leave begins the withdrawal of a task that is about to stop. It also waits for nodes whose daemons
 // are restarting or paused, because they route connections to the task until they are back. It does
-// not wait for a node that is already down, so a lost node delays only the tasks that were stopping
+// not wait for a node that is already down or lags, so such a node delays only the tasks that were stopping
 // when it became unresponsive. Callers hold mu.
 func (n *networks) leave(t *api.Task) {
 	taskID, replaced := t.GetId(), t.GetDesiredState() < api.TaskState_REMOVE
@@ -194,7 +198,8 @@ func (n *networks) leave(t *api.Task) {
 		serviceID: t.GetServiceId(), replaced: replaced, began: time.Now(),
 	}
 	for id := range n.table.Audience(taskID) {
-		if n.watchers[id] != nil || n.table.Reports(id) {
+		reports := n.watchers[id] != nil || n.table.Reports(id)
+		if reports && !n.arrivals.lags(id) {
 			l.waiting[id] = true
 		}
 	}
@@ -357,6 +362,7 @@ func (n *networks) programmed(nodeID string, req *skepv1.ProgrammedRequest) {
 		return
 	}
 	w.acked = req.GetVersion()
+	n.noteArrived(w)
 	for len(w.marks) > 0 && w.marks[0].version <= w.acked {
 		n.d.metrics.convergence.Observe(time.Since(w.marks[0].due).Seconds())
 		w.marks = w.marks[1:]

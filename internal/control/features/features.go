@@ -44,6 +44,7 @@ type Nodes struct {
 	UnlockVolumes      slotvolumes.Unlocker
 	MeasureAnonymous   releases.Measurer
 	Call               hostpaths.Caller
+	Routed             func(*api.Task) bool
 	DeploymentLogs     *deploylogs.Store
 	DeploymentProgress *deployprogress.Board
 }
@@ -57,6 +58,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	}
 	history, volumes := releases.NewHistory(control), slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes)
 	history.Plans.MeasureAnonymous, volumes.MeasureAnonymous = nodes.MeasureAnonymous, nodes.MeasureAnonymous
+	history.Routed = nodes.Routed
 	deployments := releases.NewDeployments(state, rand.Reader)
 	deployments.Logs, deployments.Progress = nodes.DeploymentLogs, nodes.DeploymentProgress
 	api.RegisterControlServer(s, control)

@@ -27,6 +27,8 @@ type Server struct {
 	RoundTrip func() time.Duration
 	// Clones returns the hosts that have the identity of another; it may be nil. Set it before the first call.
 	Clones func() []*skepv1.ClonedNode
+	// Lagging returns for how long nodes have been behind with their networks; it may be nil. Set it before the first call.
+	Lagging func() map[string]time.Duration
 	// Autoscaler may be nil. Set it before the first call.
 	Autoscaler Autoscaler
 	// Responses may be nil. Set it before the first call.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -75,6 +77,12 @@ func (i *Server) Observations() *skepv1.Observations {
 	}
 	if i.Clones != nil {
 		observed.Clones = i.Clones()
+	}
+	if i.Lagging != nil {
+		observed.LaggingNodes = map[string]*timestamppb.Timestamp{}
+		for id, lag := range i.Lagging() {
+			observed.LaggingNodes[id] = timestamppb.New(i.now().Add(-lag))
+		}
 	}
 	if i.RoundTrip != nil {
 		observed.ManagerRoundTripMs = uint32(i.RoundTrip().Milliseconds())

@@ -63,6 +63,9 @@ type Config struct {
 	// KeysApplied blocks until the connected nodes have programmed all network keys as of a state
 	// version, or returns ctx's error. If nil, key rotation does not wait for nodes.
 	KeysApplied func(ctx context.Context, version uint64) error
+	// Routed is orch.View.Routed, and RoutedChanged gets a value when it may have become true for a task. Both may be nil.
+	Routed        func(*api.Task) bool
+	RoutedChanged <-chan struct{}
 	// Traffic returns how many requests the routers have completed to a task, and how many of them failed with 5xx. The
 	// counts grow every few seconds while the task's service has canaries, and start at zero in each term. It may be nil.
 	Traffic func(taskID string) (requests, failures uint64)
@@ -84,6 +87,9 @@ type Manager struct {
 	taken     func(ctx context.Context, version uint64) error // may be nil
 	traffic   func(taskID string) (requests, failures uint64)
 	responses func(serviceID string) []*skepv1.RouteResponses // may be nil
+
+	routed        func(*api.Task) bool
+	routedChanged <-chan struct{} // may be nil
 }
 
 // New returns a Manager and registers its metrics.
@@ -103,8 +109,11 @@ func New(c Config) *Manager {
 	if c.Traffic == nil {
 		c.Traffic = func(string) (uint64, uint64) { return 0, 0 }
 	}
+	if c.Routed == nil {
+		c.Routed = func(*api.Task) bool { return true }
+	}
 	return &Manager{
-		traffic: c.Traffic, responses: c.Responses,
+		traffic: c.Traffic, responses: c.Responses, routed: c.Routed, routedChanged: c.RoutedChanged,
 		state: c.State, members: c.Membership, self: c.NodeID, level: c.Level, boot: c.Bootstrap,
 		log: c.Log, metrics: newMetrics(c.Registerer, c.State), random: c.Random, clock: c.Clock, taken: c.KeysApplied,
 	}

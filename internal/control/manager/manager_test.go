@@ -37,6 +37,9 @@ type swarm struct {
 	taskOutcome func(*api.Task) (api.TaskState, time.Duration)
 	// taken waits for nodes to take up keys; nil does not wait.
 	taken func(context.Context, uint64) error
+	// routed and routedChanged stand in for the dispatcher's; they may be nil.
+	routed        func(*api.Task) bool
+	routedChanged chan struct{}
 	// deaf nodes do nothing.
 	deaf map[string]bool
 	// stuck tasks do not stop.
@@ -93,6 +96,7 @@ func (s *swarm) lead() {
 	}
 	m := New(Config{
 		State: s.state, NodeID: "node00", KeysApplied: s.taken, Clock: s.clock, Bootstrap: &Bootstrap{ClusterID: "cluster", RootCA: &api.RootCA{}},
+		Routed: s.routed, RoutedChanged: s.routedChanged,
 	})
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan error, 1)
@@ -143,7 +147,7 @@ func (s *swarm) agents(ctx context.Context) {
 		if events, _ := cursor.Drain(); len(todo) > 0 || len(events) > 0 {
 			continue // what was looked at is old by now
 		}
-		if ends.wait(ctx, cursor.Changed()) != nil {
+		if ends.wait(ctx, cursor.Changed(), nil) != nil {
 			return
 		}
 		ends.due(time.Now())

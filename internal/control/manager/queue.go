@@ -81,8 +81,9 @@ func (a *agenda) due(now time.Time) []string {
 	return out
 }
 
-// wait returns at the next time in the agenda, when changed is closed, or with ctx's error.
-func (a *agenda) wait(ctx context.Context, changed <-chan struct{}) error {
+// wait returns at the next time in the agenda, when changed is closed, when other gets a value, or with ctx's error.
+// other may be nil.
+func (a *agenda) wait(ctx context.Context, changed, other <-chan struct{}) error {
 	var alarm <-chan time.Time
 	if len(a.heap) > 0 {
 		timer := time.NewTimer(time.Until(a.heap[0].at))
@@ -93,6 +94,7 @@ func (a *agenda) wait(ctx context.Context, changed <-chan struct{}) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-changed:
+	case <-other:
 	case <-alarm:
 	}
 	return nil

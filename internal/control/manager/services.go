@@ -45,7 +45,9 @@ type services struct {
 	removed *removedServices
 	// held holds services whose tasks are waiting for other tasks to end: those of their stack, or of a removed service.
 	held map[string]bool
-	net  *networking
+	// unrouted has the tasks for which a decision waits until the nodes route to them, with the IDs of their services.
+	unrouted map[string]string
+	net      *networking
 	// began is when this controller started. seen, nodeSince and drainSince record when tasks and nodes have
 	// changed since then, by this leader's own clock.
 	began      time.Time
@@ -66,7 +68,7 @@ func (m *Manager) runServices(ctx context.Context) error {
 			return fmt.Errorf("reconcile services: %w", err)
 		}
 		if c.dirtyServices.empty() && c.dirtyNodes.empty() && c.dirtyLoose.empty() && c.net.idle() {
-			if err := c.wakes.wait(ctx, c.cursor.Changed()); err != nil {
+			if err := c.wakes.wait(ctx, c.cursor.Changed(), c.routedChanged); err != nil {
 				return err
 			}
 		} else if err := ctx.Err(); err != nil {
@@ -82,6 +84,7 @@ func (m *Manager) runServices(ctx context.Context) error {
 			c.note(e)
 		}
 		c.wake()
+		c.resumeRouted()
 		for _, id := range c.wakes.due(time.Now()) {
 			c.mark(id)
 		}
@@ -91,7 +94,7 @@ func (m *Manager) runServices(ctx context.Context) error {
 // restart rebuilds the controller's state and queues every object.
 func (c *services) restart() {
 	c.dirtyServices, c.dirtyNodes, c.dirtyLoose = newQueue(), newQueue(), newQueue()
-	c.wakes = newAgenda()
+	c.wakes, c.unrouted = newAgenda(), make(map[string]string)
 	c.globals, c.removed, c.held = make(map[string]bool), newRemovedServices(), make(map[string]bool)
 	s := c.cursor.Snapshot()
 	c.net = newNetworking(s)
@@ -335,6 +338,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		ServiceID: id, Service: service, Rollouts: rollout.Resource(s, id), Nodes: make(map[string]*api.Node), Cluster: s.Cluster(),
 		Began: c.began, Seen: c.seen, NodeSince: c.nodeSince, Clock: c.clock(), NewID: c.newID, Limit: maxObjects,
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
+		Routed: c.checkRouted,
 	}
 	v.Tasks = slices.Collect(s.TasksByService(id))
 	v.Commands = jobs.FencedCommands(s, service)

@@ -24,6 +24,8 @@ type History struct {
 	ops *ops.Ops
 	// Plans previews rollbacks. Replace it before the first call.
 	Plans *Plans
+	// Routed reports whether the nodes route to a task, as in orch.View. It may be nil. Set it before the first call.
+	Routed func(*api.Task) bool
 }
 
 // NewHistory returns a History that changes services through o.
@@ -87,6 +89,6 @@ func (h *History) GetRollout(ctx context.Context, req *skepv1.GetRolloutRequest)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	progress, err := health.RolloutProgress(s, req, time.Now())
+	progress, err := health.RolloutProgress(s, req, h.Routed, time.Now())
 	return progress, wire.ToStatus(err)
 }

@@ -34,6 +34,8 @@ type View struct {
 	Stack, ID      string
 	// Observed has what the nodes report. It is needed once all services are written, and may be nil.
 	Observed *skepv1.Observations
+	// Routed is as in orch.View, and may be nil.
+	Routed func(*api.Task) bool
 	// AccessLost says why that user may no longer deploy the stack, or is nil.
 	AccessLost error
 	// Memory is that of the last plan whose changes were stored, or zero.

@@ -18,6 +18,9 @@ const (
 	// time. A wait for many services takes readTime for each instead.
 	readInterval = 200 * time.Millisecond
 	readTime     = 4 * time.Millisecond
+	// routedInterval replaces it while a single service, such as a dependency, waits for nodes to route to its tasks. That
+	// usually takes milliseconds, and its end changes no record.
+	routedInterval = 20 * time.Millisecond
 )
 
 // watch follows one rollout of a service. A rolloutID of zero becomes that of the current one.
@@ -70,8 +73,7 @@ func (d *decision) observe(w wait) *wait {
 	} else {
 		w.limit.Deadline, w.isNew = d.now.Add(d.timeout()), true
 	}
-	interval := max(readInterval, time.Duration(len(w.watches))*readTime)
-	isDue := w.isNew || d.now.Sub(w.readAt) >= interval
+	isDue := w.isNew || d.now.Sub(w.readAt) >= w.interval()
 	if isDue {
 		w.readAt = d.now
 	}
@@ -84,8 +86,16 @@ func (d *decision) observe(w wait) *wait {
 	if d.run.GetOptions().GetTimeout().AsDuration() == 0 {
 		w.limit = verdict.Extend(w.limit, w.judged(), d.now)
 	}
-	d.memory.wait, d.plan.Wake = &w, w.readAt.Add(interval)
+	d.memory.wait, d.plan.Wake = &w, w.readAt.Add(w.interval())
 	return &w
+}
+
+// interval returns the time after which all services are read again.
+func (w *wait) interval() time.Duration {
+	if len(w.watches) == 1 && w.watches[0].Last.GetUnrouted() > 0 {
+		return routedInterval
+	}
+	return max(readInterval, time.Duration(len(w.watches))*readTime)
 }
 
 // endWait forgets the current wait, so that the next one gets a new deadline.
@@ -93,7 +103,7 @@ func (d *decision) endWait() { d.memory.wait, d.plan.Wake = nil, time.Time{} }
 
 // judge returns a watch after another observation.
 func (d *decision) judge(w watch, deadline time.Time) watch {
-	p, err := health.RolloutProgress(d.Visible, &skepv1.GetRolloutRequest{ServiceId: w.serviceID, Id: w.rolloutID}, d.now)
+	p, err := health.RolloutProgress(d.Visible, &skepv1.GetRolloutRequest{ServiceId: w.serviceID, Id: w.rolloutID}, d.Routed, d.now)
 	if err != nil { // the service is gone, or many rollouts have followed
 		failure := deployments.NewFailure(deployments.CodeReplaced, w.name)
 		if model.KindOf(err) == model.NotFound {

@@ -10,6 +10,9 @@ import (
 // scheduled is the verb of a job with a schedule. No wait includes its runs.
 const scheduled = "scheduled"
 
+// awaitingRoutes is the state of a service while a node may not route to one of its tasks yet.
+const awaitingRoutes = "waiting for all nodes to route to the new tasks"
+
 // Progress is a service's progress toward its desired state.
 type Progress struct {
 	// Name is empty until a manager has responded.

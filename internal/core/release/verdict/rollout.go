@@ -90,7 +90,7 @@ func (j *judgment) byCanaries() Verdict {
 	}
 	areMonitored := j.lasted(&j.since.canariesReady, areReady, min(p.GetMonitor().AsDuration(), maxCanaryWatch))
 	isLate := after == 0 || j.isTooLate(j.since.canariesReady.Add(after+time.Minute))
-	if v := j.byChoice(); v.IsMissed() || !areMonitored || !isLate {
+	if v := j.byChoice(); v.IsMissed() || !areMonitored || !isLate || p.GetUnrouted() > 0 {
 		return v
 	}
 	j.Progress.State += fmt.Sprintf("; run `skep promote %s` or `skep rollback %[1]s`", p.GetServiceName())

@@ -104,6 +104,9 @@ func (j *judgment) decide() Verdict {
 	}
 	switch {
 	case j.Progress.Running != j.Progress.Want, j.Goal != Replicas && rollout.Replacing(p.GetRollout()):
+		if j.Progress.State == "" && p.GetUnrouted() > 0 {
+			j.Progress.State = awaitingRoutes
+		}
 	case p.GetUnresponsiveNode() != "":
 		j.Progress.State = "waiting for node " + p.GetUnresponsiveNode() + " to reconnect"
 	default:
@@ -128,7 +131,8 @@ func (j *judgment) stayedUp() bool {
 	}
 }
 
-// finish ends the wait if the service has reached its goal, once its surplus tasks have stopped.
+// finish ends the wait if the service has reached its goal, once its surplus tasks have stopped and the nodes route to
+// the others.
 func (j *judgment) finish(isReached bool) Verdict {
 	switch stopping := int(j.Last.GetStopping()); {
 	case stopping > 0:
@@ -136,6 +140,9 @@ func (j *judgment) finish(isReached bool) Verdict {
 		return Verdict{}
 	case !isReached:
 		j.Progress.State = "staying up"
+		return Verdict{}
+	case j.Last.GetUnrouted() > 0:
+		j.Progress.State = awaitingRoutes
 		return Verdict{}
 	case j.Progress.Running == j.Progress.Want:
 		j.Progress.State = "converged"

@@ -62,7 +62,7 @@ type source = func(*evaluation) []*skepv1.Problem
 // sources returns the functions that find problems. Problems of equal severity are listed in this order.
 func sources() []source {
 	return []source{
-		reportOnly(managerProblems, nodeProblems, versionProblems, startFaultProblems, pathProblems, networkProblems),
+		reportOnly(managerProblems, nodeProblems, versionProblems, startFaultProblems, pathProblems, networkProblems, laggingProblems),
 		lostVolumeProblems, serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
 		reportOnly(cloneProblems),
 		pinnedProblems, volumeProblems, bindProblems,

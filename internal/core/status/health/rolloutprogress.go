@@ -3,14 +3,18 @@ package health
 import (
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
-// RolloutProgress returns the rollout of a service that a request selects, with the state of the service's tasks.
-func RolloutProgress(s *store.Snapshot, req *skepv1.GetRolloutRequest, now time.Time) (*skepv1.RolloutProgress, error) {
+// RolloutProgress returns the rollout of a service that a request selects, with the state of the service's tasks. routed is
+// as in orch.View, and may be nil.
+func RolloutProgress(
+	s *store.Snapshot, req *skepv1.GetRolloutRequest, routed func(*api.Task) bool, now time.Time,
+) (*skepv1.RolloutProgress, error) {
 	service := s.Service(req.GetServiceId())
 	if service == nil {
 		return nil, model.NotFoundError("service", req.GetServiceId())
@@ -30,5 +34,10 @@ func RolloutProgress(s *store.Snapshot, req *skepv1.GetRolloutRequest, now time.
 	progress := ProgressOf(s, service, now)
 	progress.Rollout, progress.Next = r, rollout.Find(record, r.GetId()+1)
 	progress.NeedsChoice = neededChoice(s, service)
+	for t := range s.TasksByService(service.GetId()) {
+		if routed != nil && !routed(t) {
+			progress.Unrouted++
+		}
+	}
 	return progress, nil
 }

@@ -99,6 +99,8 @@ func besideAnother(fresh, old *item) bool {
 func (w *work) takesOver(s *slot, fresh, old *item) bool {
 	state := fresh.GetStatus().GetState()
 	switch {
+	case w.awaitsRouting(fresh): // a node may still route only to the old task
+		return false
 	case w.startsFirst(fresh) && !w.paused():
 		return state == api.TaskState_RUNNING
 	case w.startsFirst(fresh):

@@ -229,14 +229,17 @@ func (s *slot) serving() *item {
 	return best
 }
 
-// busy reports whether a slot's update is under way: none of its new tasks is conclusive yet, or the first became so
-// less than the delay ago.
+// busy reports whether a slot's update is under way: none of its new tasks is conclusive yet, the first became so
+// less than the delay ago, or a node does not route to one yet.
 func (w *work) busy(s *slot) bool {
 	var mine, arrived bool
 	var at time.Time
 	for _, i := range s.tasks {
 		if !w.inRollout(i) {
 			continue
+		}
+		if w.awaitsRouting(i) {
+			return true
 		}
 		mine = true
 		if w.conclusive(i) {

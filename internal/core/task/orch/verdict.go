@@ -13,10 +13,10 @@ import (
 
 // This file decides when a rollout has succeeded.
 
-// complete ends the replacement of tasks once the last ones have run for the monitor period. If the failure action has
-// judged them, that is the rollout's success.
+// complete ends the replacement of tasks once the last ones have run for the monitor period, and the nodes route to
+// them. If the failure action has judged them, that is the rollout's success.
 func (w *work) complete(slots []*slot) {
-	if !w.monitored(slots) {
+	if !w.monitored(slots) || !w.allRouted() {
 		return
 	}
 	rollout.Complete(w.rollout, w.Clock)
@@ -27,7 +27,7 @@ func (w *work) complete(slots []*slot) {
 }
 
 // converge gives the verdict on a rollout that has no task to replace, such as that of a new service: it succeeds when all
-// slots have run. Its template is stable as soon as one has, if others cannot.
+// slots have run, and the nodes route to them. Its template is stable as soon as one has run, if others cannot.
 func (w *work) converge(slots []*slot) {
 	if phase := w.rollout.GetPhase(); phase != rollout.Pending && phase != rollout.Monitoring {
 		return
@@ -42,7 +42,7 @@ func (w *work) converge(slots []*slot) {
 			first, last = model.Earlier(first, at), later(last, at)
 		}
 	}
-	if all && w.due(last) {
+	if all && w.due(last) && w.allRouted() {
 		rollout.Succeed(w.rollout)
 		return
 	}

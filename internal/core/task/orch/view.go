@@ -53,6 +53,9 @@ type View struct {
 	Responses func() []*skepv1.RouteResponses
 	// SiblingRestarts reports whether an update of another service in the stack may be why the routes fail. It may be nil.
 	SiblingRestarts func() bool
+	// Routed is false for a task that serves while a node may not route to it yet. The caller bounds that time, and decides
+	// again when it has ended. If it is nil, no task waits for nodes.
+	Routed func(*api.Task) bool
 	// Clock is the timestamp for new records; zero means the time passed to the decider.
 	Clock time.Time
 	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.
