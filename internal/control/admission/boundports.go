@@ -22,18 +22,22 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 		return nil
 	}
 	before, _ := ports.ReadBindings(old.GetSpec().GetAnnotations().GetLabels())
+	stored := before.Unpublished(old.GetSpec())
 	for _, port := range bound.Unpublished(spec) {
-		if !slices.Contains(before.Unpublished(old.GetSpec()), port) {
+		if !slices.Contains(stored, port) {
 			return model.Invalidf("service %s: label %s names the port %s, which the service does not publish: name a published port, "+
 				"or remove it from the label",
 				name, netspec.PublishAddressLabel, port)
 		}
 	}
-	for _, c := range spec.GetEndpoint().GetPorts() {
-		same := func(o *api.PortConfig) bool {
-			return ports.Of(o) == ports.Of(c) && o.GetPublishMode() == c.GetPublishMode()
+	wasBound := map[ports.Port]api.PortConfig_PublishMode{}
+	for _, c := range old.GetSpec().GetEndpoint().GetPorts() {
+		if before[ports.Of(c)] != nil {
+			wasBound[ports.Of(c)] = c.GetPublishMode()
 		}
-		if bound[ports.Of(c)] == nil || before[ports.Of(c)] != nil && slices.ContainsFunc(old.GetSpec().GetEndpoint().GetPorts(), same) {
+	}
+	for _, c := range spec.GetEndpoint().GetPorts() {
+		if mode, was := wasBound[ports.Of(c)]; bound[ports.Of(c)] == nil || was && mode == c.GetPublishMode() {
 			continue
 		}
 		if why := cannotBind(s, c.GetPublishMode()); why != "" {

@@ -7,16 +7,25 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 	"github.com/skep-dev/skep/internal/core/network/ports"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// checkReservedPorts refuses a service that begins to publish one of the swarm's own ports. A service that was stored
-// with such a port can still be changed. old is nil for a new service.
+// checkReservedPorts refuses a service that begins to publish one of the swarm's own ports, or too many. A service that
+// was stored with such ports can still be changed. old is nil for a new service.
 func checkReservedPorts(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
-	before := ports.Published(old)
-	added := slices.DeleteFunc(ports.Published(service), func(p ports.Port) bool { return slices.Contains(before, p) })
+	count := len(service.GetSpec().GetEndpoint().GetPorts())
+	if count > max(portrange.Limit, len(old.GetSpec().GetEndpoint().GetPorts())) && !restores(ctx) {
+		return model.Invalidf("service %s publishes %d ports, and the limit is %d: publish a smaller range, or use the network host",
+			model.NameOf(service), count, portrange.Limit)
+	}
+	before := map[ports.Port]bool{}
+	for _, p := range ports.Published(old) {
+		before[p] = true
+	}
+	added := slices.DeleteFunc(ports.Published(service), func(p ports.Port) bool { return before[p] })
 	if len(added) == 0 {
 		return nil
 	}

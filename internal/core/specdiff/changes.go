@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
 )
 
@@ -154,6 +155,8 @@ func (s *settings) add(prefix string, m protoreflect.Message) {
 				key, value, _ := strings.Cut(v.List().Get(i).String(), "=")
 				s.set(name+" "+key, cmp.Or(value, `""`))
 			}
+		case path == "endpoint.ports":
+			s.set(name, portList(m.Interface().(*api.EndpointSpec)))
 		case f.IsList():
 			s.set(name, s.list(f, v.List()))
 		case f.Message() != nil && !single(f.Message()):
@@ -189,6 +192,16 @@ func (s *settings) list(f protoreflect.FieldDescriptor, l protoreflect.List) str
 	return strings.Join(out, ", ")
 }
 
+func portList(e *api.EndpointSpec) string {
+	var out []string
+	for _, r := range portrange.Of(e.GetPorts(), nil) {
+		mode := strings.TrimSuffix(" "+strings.ToLower(r.First.GetPublishMode().String()), " ingress")
+		out = append(out, r.Published()+":"+r.Targets()+mode)
+	}
+	slices.Sort(out)
+	return strings.Join(out, ", ")
+}
+
 func (s *settings) text(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	if f.Enum() != nil {
 		return strings.ToLower(string(f.Enum().Values().ByNumber(v.Enum()).Name()))
@@ -209,9 +222,6 @@ func (s *settings) text(f protoreflect.FieldDescriptor, v protoreflect.Value) st
 	switch m := v.Message().Interface().(type) {
 	case *durationpb.Duration:
 		return m.AsDuration().String()
-	case *api.PortConfig:
-		return fmt.Sprintf("%d:%d/%s%s", m.GetPublishedPort(), m.GetTargetPort(), strings.ToLower(m.GetProtocol().String()),
-			strings.TrimSuffix(" "+strings.ToLower(m.GetPublishMode().String()), " ingress"))
 	case *api.SecretReference:
 		return cmp.Or(m.GetSecretName(), m.GetSecretId()) + s.rest(m.ProtoReflect(), "secret_id", "secret_name")
 	case *api.ConfigReference:

@@ -53,8 +53,8 @@ func (v *view) routeLinks(services ...string) cell {
 // publishedPorts describes the published ports of a service: "8080 → 80/tcp".
 func publishedPorts(s *api.Service) (list []span) {
 	bound, _ := ports.ReadBindings(s.GetSpec().GetAnnotations().GetLabels()) // a bad value is among the problems
-	for _, p := range s.GetEndpoint().GetPorts() {
-		label := fmt.Sprintf("%d → %d/%s", p.GetPublishedPort(), p.GetTargetPort(), strings.ToLower(p.GetProtocol().String()))
+	for _, r := range ports.Ranges(s.GetEndpoint().GetPorts(), bound) {
+		p, label := r.First, r.Published()+" → "+r.Targets()
 		if addrs := bound.Texts(ports.Of(p)); addrs != nil {
 			label += " at " + strings.Join(addrs, " and ")
 		}

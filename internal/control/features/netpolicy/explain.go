@@ -294,17 +294,16 @@ func (q *question) lets(s netpolicy.Source) bool {
 // published evaluates the destination's published ports, which are reachable from anywhere.
 func (q *question) published() {
 	bound, _ := ports.ReadBindings(q.to.GetSpec().GetAnnotations().GetLabels()) // a bad value is reported by status
-	for _, p := range q.to.GetEndpoint().GetPorts() {
-		if addrs := bound[ports.Of(p)]; addrs != nil && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() }) {
-			continue // only the nodes themselves reach it
-		}
-		target := targetOf(p)
-		protocol := target.Protocol
-		if len(q.ports) > 0 && !slices.ContainsFunc(q.ports, func(p netpolicy.Port) bool { return p.Has(protocol, target.From) }) ||
-			p.GetPublishedPort() == 0 {
-			continue
-		}
-		at := netpolicy.Port{Protocol: protocol, From: p.GetPublishedPort(), To: p.GetPublishedPort()}
+	asked := slices.DeleteFunc(slices.Clone(q.to.GetEndpoint().GetPorts()), func(p *api.PortConfig) bool {
+		addrs, target := bound[ports.Of(p)], targetOf(p)
+		onlyForNodes := addrs != nil && !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !a.IsLoopback() })
+		matches := len(q.ports) == 0 || slices.ContainsFunc(q.ports, func(o netpolicy.Port) bool { return o.Has(target.Protocol, target.From) })
+		return onlyForNodes || !matches || p.GetPublishedPort() == 0
+	})
+	for _, r := range ports.Ranges(asked, bound) {
+		target := targetOf(r.First)
+		target.To += r.Size - 1
+		at := netpolicy.Port{Protocol: target.Protocol, From: r.First.GetPublishedPort(), To: r.First.GetPublishedPort() + r.Size - 1}
 		if q.everywhere() {
 			q.yes("its port %s is published: any client that reaches the nodes can connect on port %s", target, at)
 		} else {

@@ -116,8 +116,12 @@ func (t *Table) Added(before *store.Snapshot, old, updated model.Object) []Claim
 		had = append(had, images(service, service.GetPreviousSpec())...)
 		had = append(had, t.specPorts(service, rollbackTarget(before, service))...)
 	}
+	byName := map[string][]Claim{}
+	for _, c := range had {
+		byName[c.Name] = append(byName[c.Name], c)
+	}
 	return slices.DeleteFunc(t.Claims(updated), func(c Claim) bool {
-		return slices.ContainsFunc(had, func(o Claim) bool { return o.Kind == c.Kind && o.Name == c.Name && t.covers(o, c) })
+		return slices.ContainsFunc(byName[c.Name], func(o Claim) bool { return o.Kind == c.Kind && t.covers(o, c) })
 	})
 }
 

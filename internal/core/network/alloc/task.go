@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/network/ports"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -91,16 +92,24 @@ func (s *State) Task(t *api.Task, v *api.Service, service error, now time.Time) 
 // replaces an old one while an update is paused.
 func endpointFor(t *api.Task, e *api.Endpoint) *api.Endpoint {
 	own := t.GetEndpoint().GetSpec()
-	for i, p := range e.GetPorts() {
-		for _, o := range own.GetPorts() {
-			if o.GetPublishMode() == api.PortConfig_INGRESS && p.GetPublishMode() == api.PortConfig_INGRESS && o.GetProtocol() == p.GetProtocol() &&
-				o.GetPublishedPort() == p.GetPublishedPort() && o.GetTargetPort() != p.GetTargetPort() {
-				e = model.Clone(e)
-				e.Spec, e.GetPorts()[i].TargetPort = own, o.GetTargetPort()
-			}
+	targets := map[ports.Port]uint32{}
+	for _, o := range own.GetPorts() {
+		if o.GetPublishMode() == api.PortConfig_INGRESS {
+			targets[ports.Of(o)] = o.GetTargetPort()
 		}
 	}
-	return e
+	out := e
+	for i, p := range e.GetPorts() {
+		target, known := targets[ports.Of(p)]
+		if !known || p.GetPublishMode() != api.PortConfig_INGRESS || target == p.GetTargetPort() {
+			continue
+		}
+		if out == e {
+			out = model.Clone(e)
+		}
+		out.Spec, out.GetPorts()[i].TargetPort = own, target
+	}
+	return out
 }
 
 // explain writes into a task's status why it waits.

@@ -2,17 +2,20 @@ package ports
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/https/routes"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 )
 
 // Describe lists where clients reach a service with some published ports and labels, as in *:8080->80/tcp and
 // https://shop.example.com. It ignores invalid labels, which status reports.
 func Describe(published []*api.PortConfig, labels map[string]string) (list []string) {
 	bound, _ := ReadBindings(labels)
-	for _, p := range published {
+	for _, r := range Ranges(published, bound) {
+		p := r.First
 		hosts := []string{"*"}
 		if p.GetPublishMode() == api.PortConfig_HOST {
 			hosts = []string{"its node"}
@@ -20,7 +23,7 @@ func Describe(published []*api.PortConfig, labels map[string]string) (list []str
 		if addrs := bound.Texts(Of(p)); addrs != nil {
 			hosts = addrs
 		}
-		number := fmt.Sprint(p.GetPublishedPort())
+		number := r.Published()
 		if p.GetPublishedPort() == 0 {
 			number = "any"
 		}
@@ -28,7 +31,7 @@ func Describe(published []*api.PortConfig, labels map[string]string) (list []str
 			if strings.Contains(host, ":") {
 				host = "[" + host + "]"
 			}
-			list = append(list, fmt.Sprintf("%s:%s->%d/%s", host, number, p.GetTargetPort(), strings.ToLower(p.GetProtocol().String())))
+			list = append(list, fmt.Sprintf("%s:%s->%s", host, number, r.Targets()))
 		}
 	}
 	if labels[routes.Label] == "" {
@@ -39,4 +42,9 @@ func Describe(published []*api.PortConfig, labels map[string]string) (list []str
 		list = append(list, "https://"+routes.Address(r))
 	}
 	return list
+}
+
+// Ranges returns the ranges of some ports whose members are bound to the same addresses.
+func Ranges(published []*api.PortConfig, bound Bindings) []portrange.Range {
+	return portrange.Of(published, func(a, b *api.PortConfig) bool { return slices.Equal(bound[Of(a)], bound[Of(b)]) })
 }

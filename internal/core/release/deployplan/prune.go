@@ -81,9 +81,14 @@ func (d *decision) successor(old *api.Service) *service {
 
 // gains reports whether the deployment gives a service one of the listed things, as a function describes them.
 func (s *service) gains(of func(*api.ServiceSpec) []string, list []string) bool {
-	return slices.ContainsFunc(of(s.spec), func(thing string) bool {
-		return slices.Contains(list, thing) && !slices.Contains(of(s.before), thing)
-	})
+	lacked := map[string]bool{}
+	for _, thing := range list {
+		lacked[thing] = true
+	}
+	for _, thing := range of(s.before) {
+		delete(lacked, thing)
+	}
+	return slices.ContainsFunc(of(s.spec), func(thing string) bool { return lacked[thing] })
 }
 
 // program describes what a service runs.

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 	"github.com/skep-dev/skep/internal/core/network/ports"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
@@ -18,15 +19,18 @@ func portModeProblems(e *evaluation) []*skepv1.Problem {
 	var groups Groups
 	for _, v := range e.services {
 		since := timeOf(v.rollout.GetStarted())
-		if v.GetRunning() == 0 || since.IsZero() {
+		if v.GetRunning() == 0 || since.IsZero() || !e.lasted(since, Grace) {
 			continue
 		}
-		for _, p := range v.record.GetSpec().GetEndpoint().GetPorts() {
-			served := slices.ContainsFunc(v.slots, func(s *slot) bool { return s.state == serving && !lostPort(s.task, p) })
-			if !served && e.lasted(since, Grace) {
-				groups.Add(fmt.Sprintf("no task serves port %s in its new mode %s", ports.Of(p), strings.ToLower(p.GetPublishMode().String())),
-					v.GetName(), since)
+		unserved := slices.Clone(v.record.GetSpec().GetEndpoint().GetPorts())
+		for _, s := range v.slots {
+			if s.state == serving && len(unserved) > 0 {
+				unserved = lostPorts(s.task, unserved)
 			}
+		}
+		for _, r := range portrange.Of(unserved, nil) {
+			mode := strings.ToLower(r.First.GetPublishMode().String())
+			groups.Add(fmt.Sprintf("no task serves port %s/%s in its new mode %s", r.Published(), r.Protocol(), mode), v.GetName(), since)
 		}
 	}
 	return groups.Problems(Type{problemcode.PortWithoutTask, Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
@@ -36,13 +40,15 @@ func portModeProblems(e *evaluation) []*skepv1.Problem {
 	})
 }
 
-// lostPort reports whether a task was created for another mode of a port, and cannot serve it in this one.
-func lostPort(t *api.Task, p *api.PortConfig) bool {
+// lostPorts reduces a list of ports to those that a task cannot serve, because it was created for their other mode.
+func lostPorts(t *api.Task, list []*api.PortConfig) []*api.PortConfig {
 	meshed := slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.Ingress(a.GetNetwork()) })
-	if p.GetPublishedPort() == 0 || meshed && p.GetPublishMode() == api.PortConfig_INGRESS {
-		return false
+	modes := map[ports.Port]api.PortConfig_PublishMode{}
+	for _, own := range t.GetEndpoint().GetSpec().GetPorts() {
+		modes[ports.Of(own)] = own.GetPublishMode()
 	}
-	return slices.ContainsFunc(t.GetEndpoint().GetSpec().GetPorts(), func(own *api.PortConfig) bool {
-		return ports.Of(own) == ports.Of(p) && own.GetPublishMode() != p.GetPublishMode()
+	return slices.DeleteFunc(list, func(p *api.PortConfig) bool {
+		mode, known := modes[ports.Of(p)]
+		return !known || mode == p.GetPublishMode() || p.GetPublishedPort() == 0 || meshed && p.GetPublishMode() == api.PortConfig_INGRESS
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 )
 
 // ListenWait is the maximum time after its start that a task without a health check is kept from receiving traffic
@@ -49,7 +50,7 @@ type Listeners struct {
 
 // Expected returns where a task is expected to listen: on the target of every port that its service publishes and on
 // the ports of its HTTPS routes, or else on at least one of the ports that its image exposes. A job is not expected to
-// listen.
+// listen, and no task on the ports of a large range.
 func Expected(task *api.Task, exposed []Port, routed ...uint32) Listeners {
 	if task.GetJobIteration() != nil {
 		return Listeners{}
@@ -58,16 +59,19 @@ func Expected(task *api.Task, exposed []Port, routed ...uint32) Listeners {
 	for _, port := range routed {
 		published = append(published, Port{tcp, uint16(port)})
 	}
-	for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
-		switch p.GetProtocol() {
-		case api.PortConfig_TCP:
-			published = append(published, Port{tcp, uint16(p.GetTargetPort())})
-		case api.PortConfig_UDP:
-			published = append(published, Port{udp, uint16(p.GetTargetPort())})
-		case api.PortConfig_SCTP: // not watched
+	hasPool := false
+	for _, r := range portrange.Of(task.GetEndpoint().GetSpec().GetPorts(), nil) {
+		protocol, watched := map[api.PortConfig_Protocol]uint8{api.PortConfig_TCP: tcp, api.PortConfig_UDP: udp}[r.First.GetProtocol()]
+		switch {
+		case r.Size >= portrange.Large:
+			hasPool = true
+		case watched:
+			for i := range r.Size {
+				published = append(published, Port{protocol, uint16(r.First.GetTargetPort() + i)})
+			}
 		}
 	}
-	if len(published) > 0 {
+	if len(published) > 0 || hasPool {
 		return Listeners{published, true, reached6(task)}
 	}
 	return Listeners{

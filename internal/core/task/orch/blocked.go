@@ -80,8 +80,7 @@ func (w *work) roomWithout(old, fresh *item) bool {
 	wants := reserved(fresh)
 	limitedPerNode := fresh.GetSpec().GetPlacement().GetMaxReplicas() > 0
 	reserves := wants.GetNanoCpus() > 0 || wants.GetMemoryBytes() > 0 || len(wants.GetGeneric()) > 0
-	sharesPort := slices.ContainsFunc(hostPorts(fresh), func(p hostPort) bool { return slices.Contains(hostPorts(old), p) })
-	return limitedPerNode || reserves || sharesPort
+	return limitedPerNode || reserves || sharesHostPort(fresh, old)
 }
 
 func reserved(i *item) *api.Resources { return i.GetSpec().GetResources().GetReservations() }
@@ -90,6 +89,14 @@ func reserved(i *item) *api.Resources { return i.GetSpec().GetResources().GetRes
 type hostPort struct {
 	protocol api.PortConfig_Protocol
 	port     uint32
+}
+
+func sharesHostPort(a, b *item) bool {
+	taken := map[hostPort]bool{}
+	for _, p := range hostPorts(a) {
+		taken[p] = true
+	}
+	return slices.ContainsFunc(hostPorts(b), func(p hostPort) bool { return taken[p] })
 }
 
 func hostPorts(i *item) []hostPort {

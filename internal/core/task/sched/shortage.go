@@ -1,10 +1,10 @@
 package sched
 
 import (
-	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 )
 
 // Shortage is a resource of which a task requests more than a node has free.
@@ -32,10 +32,11 @@ func (n *node) shortages(filter string, t *api.Task) []Shortage {
 			add(k.kind, k.value, n.generic[k.kind].free())
 		}
 	case portFilter:
-		for _, p := range hostPorts(t) {
-			if n.ports[p] > 0 {
-				add(fmt.Sprintf("port %d/%s", p.port, strings.ToLower(p.protocol.String())), 1, 0)
-			}
+		taken := slices.DeleteFunc(slices.Clone(t.GetEndpoint().GetPorts()), func(p *api.PortConfig) bool {
+			return p.GetPublishMode() != api.PortConfig_HOST || n.ports[hostPort{p.GetProtocol(), p.GetPublishedPort()}] == 0
+		})
+		for _, r := range portrange.Of(taken, nil) {
+			add("port "+r.Published()+"/"+r.Protocol(), 1, 0)
 		}
 	}
 	return list
