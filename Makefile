@@ -178,7 +178,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-network full-kernel \
 	full-git full-sso full-theft full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -255,6 +255,9 @@ full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager c
 
 full-internet: deps-full-internet build $(BIN)/gotestsum ## nodes behind NAT through failures and idle minutes, and a swarm over a VPN (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestSites' ./e2e/network
+
+full-network: deps-full-network build $(BIN)/gotestsum ## large releases and port ranges with their CPU time, and the lock of a task on a lost node (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^Test(Growth.*|LockOfALostNode)$$' ./e2e/network
 
 full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, and a swarm with ESP, in a virtual machine (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestGuestKernel$$' ./e2e/machines

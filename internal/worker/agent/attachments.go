@@ -126,6 +126,11 @@ func (t *Attachments) keep(containerID string) (done func()) {
 	}
 }
 
+// AwaitDelivery implements runtime.Network.
+func (t *Attachments) AwaitDelivery(ctx context.Context, containerID string) {
+	t.next.AwaitDelivery(ctx, containerID)
+}
+
 // Detach implements runtime.Network.
 func (t *Attachments) Detach(ctx context.Context, containerID string) error {
 	err := t.next.Detach(ctx, containerID)

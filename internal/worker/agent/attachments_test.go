@@ -72,6 +72,8 @@ func (w fakeNetwork) Detach(_ context.Context, id string) error {
 	return nil
 }
 
+func (w fakeNetwork) AwaitDelivery(context.Context, string) {}
+
 func (w fakeNetwork) Retain(context.Context, []string) error { return nil }
 
 // attachment is the task that a manager creates for a container on network n1.

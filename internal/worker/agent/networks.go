@@ -62,23 +62,9 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 	if err != nil {
 		return err
 	}
-	updates := make(chan *skepv1.NetworkUpdate)
+	updates := &updateQueue{waiting: make(chan struct{}, 1)}
 	ended := make(chan error, 1)
-	go func() {
-		for {
-			u, err := stream.Recv()
-			if err != nil {
-				ended <- err
-				return
-			}
-			select {
-			case updates <- u:
-			case <-ctx.Done():
-				ended <- ctx.Err()
-				return
-			}
-		}
-	}()
+	go func() { ended <- updates.receive(stream) }()
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	var again <-chan time.Time
@@ -101,7 +87,8 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 				return ctx.Err()
 			}
 			return err
-		case u = <-updates:
+		case <-updates.waiting:
+			u = updates.pop()
 			version = u.GetVersion()
 			a.worker.setOverlays(overlaysServed)
 		case <-again:

@@ -10,11 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vishvananda/netns"
-
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
 // Apply applies an update from the managers and returns when the kernel matches it. An error reports what could not
@@ -23,13 +22,15 @@ import (
 func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	start := time.Now()
 	d.mu.Lock()
-	err := d.apply(u)
+	ends, err := d.apply(u)
+	sweeps, planErr := d.planSweeps(ends)
+	err = errors.Join(err, planErr)
 	d.broken, d.probed = err != nil, nil
 	close(d.changed)
 	d.changed = make(chan struct{})
 	d.publishAgain()
 	d.mu.Unlock()
-	if err != nil {
+	if err = errors.Join(err, d.sweep(sweeps)); err != nil {
 		d.metrics.failed.Inc()
 		d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "network update not programmed", slog.Uint64("version", u.GetVersion()), slog.Any("error", err))
 		return fmt.Errorf("program networks of version %d: %w", u.GetVersion(), err)
@@ -45,8 +46,9 @@ func (d *Dataplane) Version() uint64 {
 	return d.want.Version()
 }
 
-// apply does the work of Apply in the order of a Plan. Callers hold mu.
-func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
+// apply does the work of Apply in the order of a Plan, except for ending the connections of the addresses that it
+// returns. Callers hold mu.
+func (d *Dataplane) apply(u *skepv1.NetworkUpdate) ([]netplan.End, error) {
 	u = d.withBridges(u)
 	p := d.want.Merge(u)
 	if err := d.announceAddress(); err != nil {
@@ -77,7 +79,6 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 		errs = append(errs, d.balance(p.Balance), d.mesh.Update(d.meshPlan(&kernel.Report{Repair: true}), p.Publish, p.Keep), d.updateArrivals(p))
 	}
 	d.names.Merge(p)
-	errs = append(errs, d.end(p.End))
 	if p.Revoked {
 		errs = append(errs, d.policies.EndRefused(d.policyPlan()))
 	}
@@ -88,7 +89,7 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 		_, err := d.updateEncryption(p, true)
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
+	return p.End, errors.Join(errs...)
 }
 
 // forward programs the forwarding entries of the given endpoints. Callers hold mu.
@@ -145,60 +146,13 @@ func (d *Dataplane) balance(list []netplan.Balance) error {
 		return nil
 	}
 	var errs []error
+	encoded := map[serviceChange]nft.Batch{}
 	for _, s := range d.sandboxes {
 		var mine []netplan.Balance
 		for _, o := range s.Overlays {
 			mine = append(mine, d.balancesIn(s, o, list)...)
 		}
-		if len(mine) == 0 {
-			continue
-		}
-		ns, err := netns.GetFromPath(d.netns(s.id))
-		if err != nil {
-			errs = append(errs, fmt.Errorf("open network namespace: %w", err))
-			continue
-		}
-		errs = append(errs, s.balancer.update(ns, mine), ns.Close())
-	}
-	return errors.Join(errs...)
-}
-
-// end terminates connections to removed endpoints, in the sandboxes that may have any and in the routing mesh.
-// Callers hold mu.
-func (d *Dataplane) end(list []netplan.End) error {
-	if len(list) == 0 {
-		return nil
-	}
-	byNetwork := map[string]kernel.GoneAddrs{}
-	for _, e := range list {
-		if byNetwork[e.Network] == nil {
-			byNetwork[e.Network] = kernel.GoneAddrs{}
-		}
-		byNetwork[e.Network][e.Addr] = true
-	}
-	var errs []error
-	for _, s := range d.sandboxes {
-		g := kernel.GoneAddrs{}
-		for _, id := range s.networks() {
-			for a := range byNetwork[id] {
-				g[a] = true
-			}
-		}
-		if len(g) == 0 {
-			continue
-		}
-		ns, err := netns.GetFromPath(d.netns(s.id))
-		if err != nil {
-			errs = append(errs, fmt.Errorf("open network namespace: %w", err))
-			continue
-		}
-		ended, err := kernel.EndFlows(ns, g)
-		errs = append(errs, err, kernel.EndSockets(ns, ended), ns.Close())
-	}
-	if in := d.want.Ingress(); in != nil && d.mesh.Space != nil && len(byNetwork[in.GetId()]) > 0 {
-		ended, err := kernel.EndFlows(d.mesh.Space.NS, byNetwork[in.GetId()])
-		host, _ := d.hops()
-		errs = append(errs, err, kernel.EndClients(d.hostNS, ended, host.Addrs()))
+		errs = append(errs, d.updateServices(s, mine, encoded))
 	}
 	return errors.Join(errs...)
 }

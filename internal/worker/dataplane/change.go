@@ -93,11 +93,10 @@ func (d *Dataplane) leaveNetworks(id string, had, l lease) error {
 		// The resolver serves the old set of networks; it is recreated with the sandbox.
 		s.dns.Close()
 		s.dns = nil
-		s.balancer.v4.Recheck() // the rules name its ports
-		s.balancer.v6.Recheck()
+		s.balancer.recheck() // the rules name its ports
 		if len(l.Overlays) == 0 {
 			errs = append(errs, kernel.WithinPath(d.netns(id), func(ns netns.NsHandle) error { return s.balancer.remove(ns) }))
-			delete(d.sandboxes, id)
+			d.forgetSandbox(id)
 		}
 	}
 	if len(left.Overlays) > 0 {
@@ -138,7 +137,7 @@ func (b *balancer) remove(ns netns.NsHandle) error {
 	var errs []error
 	for _, w := range b.families() {
 		if w.Rules != nil {
-			errs = append(errs, w.Rules.Remove(ns))
+			errs = append(errs, w.Rules.Remove(ns), peerRules(w.Rules.Table.Family, nil).Remove(ns))
 		}
 	}
 	return errors.Join(errs...)

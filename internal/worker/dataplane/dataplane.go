@@ -8,7 +8,7 @@
 // of other firewalls only after `skep net allow`.
 //
 // This package owns the order of operations (apply, converge), per-container state (leases, sandbox, change) and the
-// overlay networks (overlays, vip). Its subpackages do not depend on it:
+// overlay networks (overlays, vip, connections). Its subpackages do not depend on it:
 //
 //   - kernel: namespaces, links, forwarding, connection tracking, and the Report of differences
 //   - kernel/kerneltest: scratch namespaces for the tests of these packages
@@ -112,22 +112,28 @@ type Dataplane struct {
 	ended         chan struct{} // signalled to request a full comparison
 	labelsChanged chan struct{} // signalled when the result of Labels changes
 	prober        probe.Prober
+	closing       sync.WaitGroup // sessions
 
-	mu            sync.Mutex
-	state         state
-	leaseFile     *statefile.Writer // writes the part of state that survives a reboot
-	settings      Settings
-	subnets       string       // the value of netspec.SubnetsLabel
-	addresses     string       // that of netspec.AddressesLabel
-	localAddr     string       // that of netspec.LocalAddrLabel
-	ports         *local.Ports // that containers publish on this node alone
-	want          *netplan.State
-	changed       chan struct{} // closed and replaced when an update came
-	published     chan struct{} // closed and replaced when what gossip publishes may have changed
-	journal       *journal
-	localNets     *localnet.Networks
-	sandboxes     map[string]*sandbox // those on overlay networks, by container id
-	overlaySwitch *kernel.Switch      // nil until there is an overlay network
+	mu          sync.Mutex
+	state       state
+	leaseFile   *statefile.Writer // writes the part of state that survives a reboot
+	settings    Settings
+	subnets     string       // the value of netspec.SubnetsLabel
+	addresses   string       // that of netspec.AddressesLabel
+	localAddr   string       // that of netspec.LocalAddrLabel
+	ports       *local.Ports // that containers publish on this node alone
+	want        *netplan.State
+	changed     chan struct{} // closed and replaced when an update came
+	published   chan struct{} // closed and replaced when what gossip publishes may have changed
+	journal     *journal
+	localNets   *localnet.Networks
+	sandboxes   map[string]*sandbox       // those on overlay networks, by container id
+	sessions    map[string]*nft.Session   // of sandboxes
+	peerSubnets map[string][]netip.Prefix // those that each sandbox records its peers in
+	// ending has the addresses whose connections are being ended outside mu. It is cleared before endingDone is signalled.
+	ending        map[netip.Addr]bool
+	endingDone    sync.Cond
+	overlaySwitch *kernel.Switch // nil until there is an overlay network
 	under         underlay
 	ownAddr       netip.Addr // the last data path address that was on an interface
 	// encryption carries all overlay networks between nodes, including unencrypted ones.
@@ -201,8 +207,10 @@ func New(cfg Config) (*Dataplane, error) {
 		cfg: cfg, settings: cfg.Settings, bridge: cfg.Bridge, names: dns.Directory{Keeper: cfg.Keeper},
 		want: netplan.NewState(), changed: make(chan struct{}), published: make(chan struct{}),
 		journal: newJournal(cfg.ExecDir), sandboxes: map[string]*sandbox{},
+		sessions: map[string]*nft.Session{}, peerSubnets: map[string][]netip.Prefix{},
 		ended: make(chan struct{}, 1), labelsChanged: make(chan struct{}, 1),
 	}
+	d.endingDone.L = &d.mu
 	d.leaseFile = statefile.NewWriter(d.leasesPath(), cfg.Log)
 	if d.bridge == "" {
 		d.bridge = bridgeName(cfg.Dir)
@@ -353,6 +361,10 @@ func (d *Dataplane) startResolvers() error {
 func (d *Dataplane) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	for id := range d.sessions {
+		d.closeSession(id)
+	}
+	d.closing.Wait()
 	d.ports.Close()
 	d.mesh.Close()
 	d.releaseSwitch()
@@ -398,6 +410,7 @@ func (d *Dataplane) Attach(ctx context.Context, req runtime.SandboxRequest) (run
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.awaitEnding(req.Overlays)
 	had, known := d.state.Leases[req.ContainerID]
 	l, err := d.lease(req)
 	if err != nil {
@@ -573,7 +586,7 @@ func (d *Dataplane) drop(containerID string) error {
 	d.ports.Release(containerID)
 	if s := d.sandboxes[containerID]; s != nil {
 		s.dns.Close()
-		delete(d.sandboxes, containerID)
+		d.forgetSandbox(containerID)
 	}
 	errs = append(errs, kernel.RemoveNamespace(d.netns(containerID)))
 	if known {
@@ -589,6 +602,13 @@ func (d *Dataplane) drop(containerID string) error {
 		errs = append(errs, d.policies.EnsureEgress(d.egressLinks(), &kernel.Report{Repair: true}))
 	}
 	return errors.Join(errs...)
+}
+
+// forgetSandbox releases what this process holds of a container that has left its last overlay network. Callers hold mu.
+func (d *Dataplane) forgetSandbox(id string) {
+	d.closeSession(id)
+	delete(d.sandboxes, id)
+	delete(d.peerSubnets, id)
 }
 
 // leave disconnects a container from its networks: addresses that have moved to other nodes are forwarded there, and

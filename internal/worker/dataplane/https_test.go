@@ -58,7 +58,7 @@ func TestRouterLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flows, err := kernel.EndFlows(in.NS, kernel.GoneAddrs{netip.MustParseAddr("10.0.1.3"): true})
+	flows, err := kernel.EndFlows(in.NS, map[netip.Addr]bool{netip.MustParseAddr("10.0.1.3"): true}, nil)
 	if in.Close(); err != nil || len(flows) == 0 {
 		t.Errorf("the connection is not tracked, so the removal of its task would not reset it: %v", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -119,6 +120,8 @@ type balancer struct {
 	// by service address
 	balances map[netip.Addr]netplan.Balance
 	v4, v6   nft.Watched
+	// updated is set if balances has changed since the rules of v4 and v6 were compiled.
+	updated bool
 }
 
 // families returns the rulesets that the sandbox needs; the IPv6 one only once it has had an IPv6 VIP.
@@ -131,88 +134,127 @@ func (b *balancer) families() []*nft.Watched {
 
 // plan sets what the rules should be.
 func (b *balancer) plan(balances []netplan.Balance, dns keeper.Ports) {
-	b.balances, b.dns = map[netip.Addr]netplan.Balance{}, dns
+	want := map[netip.Addr]netplan.Balance{}
 	for _, v := range balances {
-		b.balances[v.VIP] = v
+		want[v.VIP] = v
 	}
-	b.compile()
+	sameBackends := func(x, y netplan.Balance) bool { return slices.Equal(x.Backends, y.Backends) }
+	switch {
+	case b.balances == nil || dns != b.dns || !maps.EqualFunc(want, b.balances, sameBackends):
+		b.balances, b.dns = want, dns
+		b.compile()
+		b.recheck()
+	case b.updated:
+		b.compile()
+	}
 }
 
 func (b *balancer) compile() {
-	var list []netplan.Balance
-	six := b.v6.Rules != nil
-	for _, v := range b.balances {
-		list = append(list, v)
-		six = six || v.VIP.Is6()
-	}
-	slices.SortFunc(list, func(x, y netplan.Balance) int { return x.VIP.Compare(y.VIP) })
-	b.v4.Want(vipRules(nftables.TableFamilyIPv4, list, b.dns))
-	if six {
-		b.v6.Want(vipRules(nftables.TableFamilyIPv6, list, b.dns))
+	list := slices.SortedFunc(maps.Values(b.balances), func(x, y netplan.Balance) int { return x.VIP.Compare(y.VIP) })
+	b.v4.Rules, b.updated = vipRules(nftables.TableFamilyIPv4, list, b.dns), false
+	if b.v6.Rules != nil || slices.ContainsFunc(list, hasIPv6) {
+		b.v6.Rules = vipRules(nftables.TableFamilyIPv6, list, b.dns)
 	}
 }
 
-// update changes some services, in one transaction per family. If the kernel's rules differ from what was expected,
-// all rules are rewritten.
-func (b *balancer) update(ns netns.NsHandle, changes []netplan.Balance) error {
+func hasIPv6(b netplan.Balance) bool { return b.VIP.Is6() }
+
+// recheck makes the next ensure compare the rules.
+func (b *balancer) recheck() {
+	b.v4.Recheck()
+	b.v6.Recheck()
+}
+
+// commit sends a transaction to a sandbox, over a connection that stays open. Callers hold mu.
+func (d *Dataplane) commit(s *sandbox, batch nft.Batch) error {
+	session, err := d.session(s.id)
+	if err != nil {
+		return err
+	}
+	if err := session.Commit(batch); err != nil {
+		return err
+	}
+	s.balancer.v4.Committed()
+	s.balancer.v6.Committed()
+	return nil
+}
+
+// session returns the open connection to the nftables of a sandbox. Callers hold mu.
+func (d *Dataplane) session(id string) (*nft.Session, error) {
+	if d.sessions[id] == nil {
+		d.sessions[id] = new(nft.Session)
+	}
+	session := d.sessions[id]
+	if session.IsOpen() {
+		return session, nil
+	}
+	return session, kernel.WithinPath(d.netns(id), session.Open)
+}
+
+// closeSession closes the connection to a sandbox, which may block, in the background. Callers hold mu.
+func (d *Dataplane) closeSession(id string) {
+	if session := d.sessions[id]; session != nil {
+		delete(d.sessions, id)
+		d.closing.Go(session.Close)
+	}
+}
+
+// serviceChange identifies the change of one service's rules within an update. All sandboxes of a network need the same,
+// except for the service's own tasks while it has no backends.
+type serviceChange struct {
+	network    string
+	vip, first netip.Addr // first is the first backend
+	known      bool       // the sandbox has rules for the VIP
+}
+
+// updateServices changes some services of a sandbox in one transaction. If the kernel's rules differ from what was
+// expected, all rules are rewritten. encoded caches the changes for other sandboxes. Callers hold mu.
+func (d *Dataplane) updateServices(s *sandbox, changes []netplan.Balance, encoded map[serviceChange]nft.Batch) (err error) {
+	b := &s.balancer
 	if b.balances == nil {
 		return nil // not attached yet; attaching reads the current state
 	}
-	fresh := false
-	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
-		t := &nftables.Table{Family: f, Name: vipTable}
-		c, err := nft.Open(ns)
+	var batch nft.Batch
+	for _, v := range changes {
+		had, known := b.balances[v.VIP]
+		if unchanged := known && !v.Gone && slices.Equal(had.Backends, v.Backends); unchanged || v.Gone && !known {
+			continue
+		}
+		k := serviceChange{network: v.Network, vip: v.VIP, known: known}
+		if len(v.Backends) > 0 {
+			k.first = v.Backends[0]
+		}
+		if encoded[k] == nil {
+			encoded[k], err = nft.Record(func(c *nftables.Conn) error { return changeService(c, v, known) })
+		}
 		if err != nil {
 			return err
 		}
-		some := false
-		for _, v := range changes {
-			if nft.Family(v.VIP) != f {
-				continue
-			}
-			some = true
-			if err := b.change(c, t, v); err != nil {
-				return err
-			}
-		}
-		if !some {
-			continue
-		}
-		fresh = fresh || f == nftables.TableFamilyIPv6 && b.v6.Rules == nil
-		if fresh {
-			continue
-		}
-		if err := c.Flush(); err != nil {
-			fresh = true
-		}
-	}
-	for _, v := range changes {
-		if v.Gone {
+		batch, b.updated = append(batch, encoded[k]...), true
+		if b.balances[v.VIP] = v; v.Gone {
 			delete(b.balances, v.VIP)
-		} else {
-			b.balances[v.VIP] = v
 		}
 	}
-	// The full ruleset is compiled at the next comparison.
-	if !fresh {
+	lacksTable := b.v6.Rules == nil && slices.ContainsFunc(changes, hasIPv6)
+	if len(batch) == 0 || !lacksTable && d.commit(s, batch) == nil {
 		return nil
 	}
 	b.compile()
-	var errs []error
-	for _, w := range b.families() {
-		errs = append(errs, w.Write(ns))
-	}
-	return errors.Join(errs...)
+	return kernel.WithinPath(d.netns(s.id), func(ns netns.NsHandle) error {
+		var errs []error
+		for _, w := range b.families() {
+			errs = append(errs, w.Write(ns))
+		}
+		return errors.Join(errs...)
+	})
 }
 
-// change adds the operations that update one service to a transaction.
-func (b *balancer) change(c *nftables.Conn, t *nftables.Table, v netplan.Balance) error {
+// changeService adds the operations that update one service to a transaction.
+func changeService(c *nftables.Conn, v netplan.Balance, known bool) error {
+	t := &nftables.Table{Family: nft.Family(v.VIP), Name: vipTable}
 	vips, services := vipSets(t)
-	_, known := b.balances[v.VIP]
 	ch := serviceChain(t, v)
 	switch {
-	case v.Gone && !known:
-		return nil
 	case v.Gone:
 		if err := errors.Join(c.SetDeleteElements(services.Set, []nftables.SetElement{serviceElement(v.VIP)}),
 			c.SetDeleteElements(vips.Set, []nftables.SetElement{vipElement(v.VIP)})); err != nil {
@@ -240,6 +282,9 @@ func (b *balancer) change(c *nftables.Conn, t *nftables.Table, v netplan.Balance
 
 // ensure compares the sandbox's rules with the plan, and repairs them if x.Repair is set.
 func (b *balancer) ensure(ns netns.NsHandle, x *kernel.Report, what string) error {
+	if !x.Repair { // a check does not rely on what this process has written
+		b.recheck()
+	}
 	var errs []error
 	for _, w := range b.families() {
 		errs = append(errs, w.Ensure(ns, x, what))

@@ -17,6 +17,9 @@ type Network interface {
 	// the networks of the request. Conflict when a host port is taken:
 	// "port is already allocated".
 	Attach(ctx context.Context, req SandboxRequest) (Sandbox, error)
+	// AwaitDelivery waits until the peers of a container that has exited have acknowledged what it sent over TCP, or
+	// ctx is done. Detach discards the rest.
+	AwaitDelivery(ctx context.Context, containerID string)
 	// Detach disconnects a container and frees its addresses and ports. Unknown ids are no error.
 	Detach(ctx context.Context, containerID string) error
 	// Retain frees everything that belongs to containers not listed; called once after a restart.

@@ -69,6 +69,26 @@ func (n *node) keepsSource() bool {
 // alive is false for a node that is down. No traffic is routed to its tasks.
 func (n *node) alive() bool { return n.stored.GetStatus().GetState() != api.NodeStatus_DOWN }
 
+// hasGivenUp reports whether the swarm no longer counts on a task of the node, although the node has not reported its
+// end. Such a task has no endpoints, so the other nodes close its connections.
+func (n *node) hasGivenUp(t *api.Task) bool {
+	return !n.alive() && t.GetDesiredState() >= api.TaskState_SHUTDOWN
+}
+
+// ownEndpoints returns the endpoints of the node itself. They go with the last of its tasks that is given up: servers see
+// them as the source of the connections that tasks open to the node's published ports and its HTTPS router.
+func (n *node) ownEndpoints() map[string]*skepv1.OverlayEndpoint {
+	for _, t := range n.tasks {
+		if !n.hasGivenUp(t) {
+			return ownEndpoints(n.stored)
+		}
+	}
+	if len(n.tasks) > 0 {
+		return nil
+	}
+	return ownEndpoints(n.stored)
+}
+
 type network struct {
 	record    *skepv1.OverlayNetwork
 	endpoints map[string]*skepv1.OverlayEndpoint // by task
@@ -395,7 +415,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 		delete(m.nodes, id)
 		return out
 	}
-	out = append(out, m.setEndpoints(id, ownEndpoints(stored))...)
+	out = append(out, m.setEndpoints(id, n.ownEndpoints())...)
 	if old == nil || !proto.Equal(m.localRecord(old), m.localRecord(stored)) {
 		out = append(out, Notice{id, Key{Kind: Local}})
 	}
@@ -474,6 +494,9 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 		}
 	}
 	notices := slices.Concat(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners)))
+	if !n.alive() {
+		notices = append(notices, m.setEndpoints(nodeID, n.ownEndpoints())...)
+	}
 	// The endpoints of an unready task may not change when it is to stop, but it waits until the nodes confirm an update.
 	if old.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(old) &&
 		old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING {

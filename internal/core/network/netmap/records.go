@@ -70,7 +70,7 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 
 // endpoints returns the endpoint records of a task, by network ID.
 func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.OverlayEndpoint {
-	if !model.HoldsResources(t) {
+	if !model.HoldsResources(t) || n.hasGivenUp(t) {
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
@@ -144,6 +144,7 @@ func meshPorts(s *api.Service) (open, bound []*skepv1.MeshPort) {
 	if err != nil {
 		return nil, nil
 	}
+	asked := askedBy(s.GetSpec())
 	for _, p := range s.GetEndpoint().GetPorts() {
 		if p.GetPublishMode() != api.PortConfig_INGRESS || p.GetPublishedPort() == 0 {
 			continue
@@ -155,20 +156,30 @@ func meshPorts(s *api.Service) (open, bound []*skepv1.MeshPort) {
 		switch {
 		case r.Addresses != nil:
 			bound = append(bound, r)
-		case s.GetEndpoint().GetSpec() == nil || asked(s.GetSpec(), p):
+		case s.GetEndpoint().GetSpec() == nil || asked(p):
 			open = append(open, r)
 		}
 	}
 	return open, bound
 }
 
-// asked reports whether the spec requests an allocated port. Until the allocator has processed an update, the endpoint
-// still has the old ports, which the new label no longer binds.
-func asked(spec *api.ServiceSpec, p *api.PortConfig) bool {
-	return slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(c *api.PortConfig) bool {
-		return c.GetPublishMode() == api.PortConfig_INGRESS && c.GetProtocol() == p.GetProtocol() &&
-			(c.GetPublishedPort() == p.GetPublishedPort() || c.GetPublishedPort() == 0 && c.GetTargetPort() == p.GetTargetPort())
-	})
+// askedBy returns a function that reports whether the spec requests an allocated port. Until the allocator has processed
+// an update, the endpoint still has the old ports, which the new label no longer binds.
+func askedBy(spec *api.ServiceSpec) func(*api.PortConfig) bool {
+	published, targets := map[ports.Port]bool{}, map[ports.Port]bool{} // targets: of those that ask for any number
+	target := func(c *api.PortConfig) ports.Port {
+		return ports.Port{Protocol: c.GetProtocol(), Number: c.GetTargetPort()}
+	}
+	for _, c := range spec.GetEndpoint().GetPorts() {
+		switch {
+		case c.GetPublishMode() != api.PortConfig_INGRESS:
+		case c.GetPublishedPort() == 0:
+			targets[target(c)] = true
+		default:
+			published[ports.Of(c)] = true
+		}
+	}
+	return func(p *api.PortConfig) bool { return published[ports.Of(p)] || targets[target(p)] }
 }
 
 func ipProtocol(p api.PortConfig_Protocol) uint32 {

@@ -1,7 +1,6 @@
 package netplan
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -16,21 +15,6 @@ type Balance struct {
 	// Backends are sorted. Without any, connections are refused.
 	Backends []netip.Addr
 	// Gone is set in a Plan when the VIP was removed.
-	Gone bool
-}
-
-// Published is one port of the routing mesh.
-type Published struct {
-	Protocol  uint8
-	Published uint16
-	Target    uint16
-	// Addrs are the node's addresses at which the port is published; nil for all.
-	Addrs []netip.Addr
-	// Backends are sorted addresses in the ingress network, Backends6 those of IPv6.
-	Backends, Backends6 []netip.Addr
-	// Targets has the backends whose port is not Target, because an update that changes it has not replaced them yet.
-	Targets map[netip.Addr]uint16
-	// Gone is set in a Plan when the port is no longer published.
 	Gone bool
 }
 
@@ -93,89 +77,6 @@ func (s *State) routable(network, service string, like netip.Addr) []netip.Addr 
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out)
-}
-
-// portKey identifies a published port.
-type portKey struct {
-	protocol  uint8
-	published uint16
-}
-
-// Mesh returns all published ports, sorted by protocol and port.
-func (s *State) Mesh() []Published {
-	owners := map[portKey]Published{}
-	ingress := s.Ingress()
-	if ingress == nil {
-		return nil
-	}
-	for _, id := range slices.Sorted(maps.Keys(s.services)) {
-		for _, p := range s.published(ingress.GetId(), s.services[id]) {
-			k := portKey{p.Protocol, p.Published}
-			if _, taken := owners[k]; !taken {
-				owners[k] = p
-			}
-		}
-	}
-	out := slices.Collect(maps.Values(owners))
-	slices.SortFunc(out, comparePublished)
-	return out
-}
-
-func comparePublished(a, b Published) int {
-	return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Published, b.Published))
-}
-
-func (s *State) published(ingress string, v *skepv1.BalancedService) []Published {
-	var out []Published
-	for i, p := range slices.Concat(v.GetPorts(), v.GetBoundPorts()) {
-		var addrs []netip.Addr
-		for _, text := range p.GetAddresses() {
-			if a := prefixAddr(text); a.IsValid() {
-				addrs = append(addrs, a)
-			}
-		}
-		if bound := i >= len(v.GetPorts()); !isPort(p) || bound && addrs == nil {
-			continue
-		}
-		out = append(out, Published{
-			Protocol: uint8(p.GetProtocol()), Published: uint16(p.GetPublished()), Target: uint16(p.GetTarget()), Addrs: addrs,
-			Backends:  s.routable(ingress, v.GetId(), netip.IPv4Unspecified()),
-			Backends6: s.routable(ingress, v.GetId(), netip.IPv6Unspecified()),
-			Targets:   s.otherTargets(ingress, v.GetId(), p),
-		})
-	}
-	return out
-}
-
-// otherTargets returns Published.Targets for a port of a service.
-func (s *State) otherTargets(ingress, service string, p *skepv1.MeshPort) (out map[netip.Addr]uint16) {
-	for e := range s.byService[service] {
-		target := e.target(p)
-		if e.key.Network != ingress || !e.GetRoutable() || target == uint16(p.GetTarget()) {
-			continue
-		}
-		if out == nil {
-			out = map[netip.Addr]uint16{}
-		}
-		out[e.v4], out[e.v6] = target, target
-		delete(out, netip.Addr{})
-	}
-	return out
-}
-
-// target returns the port at which a task receives what its service publishes as p.
-func (e *endpoint) target(p *skepv1.MeshPort) uint16 {
-	for _, own := range e.GetPorts() {
-		if own.GetProtocol() == p.GetProtocol() && own.GetPublished() == p.GetPublished() && isPort(own) {
-			return uint16(own.GetTarget())
-		}
-	}
-	return uint16(p.GetTarget())
-}
-
-// isPort reports whether p has valid port and protocol numbers.
-func isPort(p *skepv1.MeshPort) bool {
-	return p.GetPublished() != 0 && p.GetPublished() <= 65535 && p.GetTarget() <= 65535 && p.GetProtocol() <= 255
 }
 
 // Keeper is the ingress network address of a task for which the entry node preserves the

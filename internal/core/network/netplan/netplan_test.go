@@ -244,13 +244,13 @@ func drawUpdate(t *rapid.T, version uint64) *skepv1.NetworkUpdate {
 // kernel is what a node that executes plans would hold.
 type kernel struct {
 	entries  map[place]Entry
-	balances map[vipKey]string
+	balances map[addrKey]string
 	ports    map[portKey]string
 	keepers  map[netip.Addr]bool
 }
 
 func newKernel() *kernel {
-	return &kernel{map[place]Entry{}, map[vipKey]string{}, map[portKey]string{}, map[netip.Addr]bool{}}
+	return &kernel{map[place]Entry{}, map[addrKey]string{}, map[portKey]string{}, map[netip.Addr]bool{}}
 }
 
 func (k *kernel) execute(s *State, p Plan) {
@@ -260,9 +260,9 @@ func (k *kernel) execute(s *State, p Plan) {
 		}
 	}
 	for _, b := range p.Balance {
-		k.balances[vipKey{b.Network, b.VIP}] = fmt.Sprint(b.Backends)
+		k.balances[addrKey{b.Network, b.VIP}] = fmt.Sprint(b.Backends)
 		if b.Gone {
-			delete(k.balances, vipKey{b.Network, b.VIP})
+			delete(k.balances, addrKey{b.Network, b.VIP})
 		}
 	}
 	for _, m := range p.Publish {
@@ -346,7 +346,7 @@ func TestIncrementsEqualFromScratch(t *testing.T) {
 				}
 			}
 			for _, b := range scratch.Balances(id) {
-				want.balances[vipKey{id, b.VIP}] = fmt.Sprint(b.Backends)
+				want.balances[addrKey{id, b.VIP}] = fmt.Sprint(b.Backends)
 			}
 		}
 		for _, m := range scratch.Mesh() {
@@ -356,7 +356,7 @@ func TestIncrementsEqualFromScratch(t *testing.T) {
 			want.keepers[a] = true
 		}
 		// A network that is not known (any more) is not served, whatever stays of it.
-		maps.DeleteFunc(k.balances, func(v vipKey, _ string) bool { return s.Network(v.network) == nil })
+		maps.DeleteFunc(k.balances, func(v addrKey, _ string) bool { return s.Network(v.network) == nil })
 		if !maps.Equal(k.entries, want.entries) || !maps.Equal(k.balances, want.balances) ||
 			!maps.Equal(k.ports, want.ports) || !maps.Equal(k.keepers, want.keepers) {
 			t.Fatalf("kernel %v\nwant %v", k, want)
@@ -372,17 +372,17 @@ func TestNothingUnroutableIsOffered(t *testing.T) {
 		for version := range uint64(rapid.IntRange(1, 6).Draw(t, "updates")) {
 			s.Merge(drawUpdate(t, version+1))
 		}
-		usable := map[End]bool{}
+		usable := map[addrKey]bool{}
 		for e := range s.sorted() {
 			if e.GetRoutable() {
-				usable[End{e.key.Network, e.v4}], usable[End{e.key.Network, e.v6}] = true, true
+				usable[addrKey{e.key.Network, e.v4}], usable[addrKey{e.key.Network, e.v6}] = true, true
 			}
 		}
 		for _, id := range s.Networks() {
 			for _, b := range s.Balances(id) {
-				usable[End{id, b.VIP}] = true
+				usable[addrKey{id, b.VIP}] = true
 				for _, a := range b.Backends {
-					if !usable[End{id, a}] {
+					if !usable[addrKey{id, a}] {
 						t.Fatalf("%s leads to %s", b.VIP, a)
 					}
 				}

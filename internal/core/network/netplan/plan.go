@@ -47,6 +47,8 @@ type Plan struct {
 type End struct {
 	Network string
 	Addr    netip.Addr
+	// Name is that of the endpoint that had the address.
+	Name string
 }
 
 // Merge applies an update and returns the resulting Plan. Its cost is proportional to the size
@@ -56,11 +58,11 @@ func (s *State) Merge(u *skepv1.NetworkUpdate) Plan {
 	inc := s.Increment(u)
 	read := readEndpoints(inc.GetEndpoints())
 	p := Plan{Update: inc, Leaving: s.leaving(inc, read), Node: s.nodeChanges(inc), Revoked: s.revokes(inc)}
-	t, services := s.touched(inc, read)
-	s.serve(&t, services, inc)
+	t := s.touched(inc, read)
+	s.serve(&t, inc)
 	before, engines := s.collect(t), s.Engines()
 	s.merge(inc, read)
-	s.serve(&t, services, inc) // adds no addresses, so before and after line up
+	s.serve(&t, inc) // adds no addresses, so before and after line up
 	after := s.collect(t)
 	p.compare(before, after, t)
 	p.Engines = !slices.Equal(engines, s.Engines())
@@ -100,37 +102,36 @@ func sameAddresses(a, b *skepv1.BalancedService) bool {
 		})
 }
 
-// vipKey identifies a service VIP.
-type vipKey struct {
+// addrKey identifies the address of an endpoint or a service.
+type addrKey struct {
 	network string
 	addr    netip.Addr
 }
 
-// touched is what an increment may have changed.
-type touched struct {
-	addrs []End              // sorted and unique
-	vips  map[vipKey]string  // values are service IDs
-	ports map[portKey]string // values are service IDs
-	kept  set[netip.Addr]    // in the ingress network
+func (k addrKey) compare(o addrKey) int {
+	return cmp.Or(cmp.Compare(k.network, o.network), k.addr.Compare(o.addr))
 }
 
-func compareEnds(a, b End) int {
-	return cmp.Or(cmp.Compare(a.Network, b.Network), a.Addr.Compare(b.Addr))
+// touched is what an increment may have changed.
+type touched struct {
+	addrs    []addrKey          // sorted and unique
+	vips     map[addrKey]string // values are service IDs
+	services set[string]
+	kept     set[netip.Addr] // in the ingress network
 }
 
 // touched returns the addresses and services of s that an increment affects.
-func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, set[string]) {
-	t := touched{addrs: make([]End, 0, len(read)), vips: map[vipKey]string{}, ports: map[portKey]string{}, kept: set[netip.Addr]{}}
-	services := set[string]{}
+func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) touched {
+	t := touched{addrs: make([]addrKey, 0, len(read)), vips: map[addrKey]string{}, services: set[string]{}, kept: set[netip.Addr]{}}
 	last := "" // the service most recently added to services
 	note := func(e *endpoint) {
 		for _, a := range [...]netip.Addr{e.v4, e.v6} {
 			if a.IsValid() {
-				t.addrs = append(t.addrs, End{e.key.Network, a})
+				t.addrs = append(t.addrs, addrKey{e.key.Network, a})
 			}
 		}
 		if id := e.GetServiceId(); id != last {
-			services[id] = struct{}{}
+			t.services[id] = struct{}{}
 			last = id
 		}
 	}
@@ -146,10 +147,10 @@ func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, s
 		note(e) // other endpoints may share its addresses
 	}
 	for _, id := range inc.GetRemovedServices() {
-		services[id] = struct{}{}
+		t.services[id] = struct{}{}
 	}
 	for _, v := range inc.GetServices() {
-		services[v.GetId()] = struct{}{}
+		t.services[v.GetId()] = struct{}{}
 	}
 	for _, id := range changedNetworks(inc) {
 		if m := s.members[id]; m != nil {
@@ -165,9 +166,9 @@ func (s *State) touched(inc *skepv1.NetworkUpdate, read []*endpoint) (touched, s
 			}
 		}
 	}
-	slices.SortFunc(t.addrs, compareEnds)
+	slices.SortFunc(t.addrs, addrKey.compare)
 	t.addrs = slices.Compact(t.addrs)
-	return t, services
+	return t
 }
 
 // nodeChanges reports whether an increment changes the local node's record, ignoring its
@@ -189,23 +190,23 @@ func changedNetworks(inc *skepv1.NetworkUpdate) []string {
 	return out
 }
 
-// serve adds the VIPs, ports and ingress addresses of services to t. A change to the ingress network adds or
+// serve adds the VIPs and ingress addresses of its services to t. A change to the ingress network adds or
 // removes every published port, so it selects all services. The result differs before and after the merge.
-func (s *State) serve(t *touched, services set[string], inc *skepv1.NetworkUpdate) {
+func (s *State) serve(t *touched, inc *skepv1.NetworkUpdate) {
 	for _, id := range changedNetworks(inc) {
 		if s.networks[id].GetIngress() {
 			for v := range s.services {
-				services[v] = struct{}{}
+				t.services[v] = struct{}{}
 			}
 		}
 	}
 	ingress := s.Ingress().GetId()
 	for _, a := range t.addrs {
-		if a.Network == ingress {
-			t.kept[a.Addr] = struct{}{}
+		if a.network == ingress {
+			t.kept[a.addr] = struct{}{}
 		}
 	}
-	for id := range services {
+	for id := range t.services {
 		v := s.services[id]
 		if ingress != "" {
 			for e := range s.byService[id] {
@@ -217,11 +218,8 @@ func (s *State) serve(t *touched, services set[string], inc *skepv1.NetworkUpdat
 		}
 		for _, vip := range v.GetVips() {
 			for _, a := range vips(v, vip.GetNetworkId()) {
-				t.vips[vipKey{vip.GetNetworkId(), a}] = id
+				t.vips[addrKey{vip.GetNetworkId(), a}] = id
 			}
-		}
-		for _, p := range s.published("", v) {
-			t.ports[portKey{p.Protocol, p.Published}] = id
 		}
 	}
 }
@@ -229,20 +227,20 @@ func (s *State) serve(t *touched, services set[string], inc *skepv1.NetworkUpdat
 // view is the desired state of everything in a touched.
 type view struct {
 	ends     []endView // parallel to touched.addrs
-	balances map[vipKey]Balance
+	balances map[addrKey]Balance
 	ports    map[portKey]Published
 	kept     set[netip.Addr]
 }
 
 // endView describes the endpoint that has one address.
 type endView struct {
-	to      *endpoint // nil unless it is on another node
-	vni     uint32
-	present bool // an endpoint on any node has the address
+	to    *endpoint // nil unless it is on another node
+	vni   uint32
+	owner *endpoint // on any node; nil if no endpoint has the address
 }
 
 func (s *State) collect(t touched) view {
-	v := view{make([]endView, len(t.addrs)), map[vipKey]Balance{}, map[portKey]Published{}, set[netip.Addr]{}}
+	v := view{ends: make([]endView, len(t.addrs)), balances: map[addrKey]Balance{}, kept: set[netip.Addr]{}}
 	for a := range t.kept {
 		if s.keeper(a) {
 			v.kept[a] = struct{}{}
@@ -251,15 +249,15 @@ func (s *State) collect(t touched) view {
 	var w Routes
 	var m *members
 	for i, a := range t.addrs {
-		if i == 0 || a.Network != w.network {
-			w, m = s.Routes(a.Network), s.members[a.Network]
+		if i == 0 || a.network != w.network {
+			w, m = s.Routes(a.network), s.members[a.network]
 		}
 		if m == nil {
 			continue
 		}
-		if e := &v.ends[i]; len(m.byAddr[a.Addr]) > 0 {
-			e.present = true
-			e.to, e.vni = w.to(a.Addr)
+		if e := &v.ends[i]; len(m.byAddr[a.addr]) > 0 {
+			e.owner = m.byAddr[a.addr][0]
+			e.to, e.vni = w.to(a.addr)
 		}
 	}
 	for k, id := range t.vips {
@@ -267,22 +265,15 @@ func (s *State) collect(t touched) view {
 			v.balances[k] = s.balance(k.network, k.addr, id)
 		}
 	}
-	ingress := s.Ingress()
-	for k, id := range t.ports {
-		for _, p := range s.published(ingress.GetId(), s.services[id]) {
-			if (portKey{p.Protocol, p.Published}) == k && ingress != nil {
-				v.ports[k] = p
-			}
-		}
-	}
+	v.ports = s.portsOf(maps.Keys(t.services))
 	return v
 }
 
 // compareEnds adds the differences between two views of addrs to the plan.
-func (p *Plan) compareEnds(before, after []endView, addrs []End) {
+func (p *Plan) compareEnds(before, after []endView, addrs []addrKey) {
 	for i, a := range addrs {
 		was, is := before[i], after[i]
-		forward := func(v endView) Forward { return Routes{network: a.Network}.forward(v.to, v.vni, a.Addr) }
+		forward := func(v endView) Forward { return Routes{network: a.network}.forward(v.to, v.vni, a.addr) }
 		switch {
 		case was.to == nil && is.to == nil:
 		case was.to == nil:
@@ -297,8 +288,8 @@ func (p *Plan) compareEnds(before, after []endView, addrs []End) {
 				}
 			}
 		}
-		if was.present && !is.present {
-			p.End = append(p.End, a)
+		if was.owner != nil && is.owner == nil {
+			p.End = append(p.End, End{a.network, a.addr, was.owner.GetName()})
 		}
 	}
 }
@@ -314,13 +305,13 @@ func (p *Plan) compare(before, after view, t touched) {
 			p.Balance = append(p.Balance, is)
 		}
 	}
-	for k := range t.ports {
-		was, had := before.ports[k]
-		is, has := after.ports[k]
-		if !has && had {
+	for k := range before.ports {
+		if _, has := after.ports[k]; !has {
 			p.Publish = append(p.Publish, Published{Protocol: k.protocol, Published: k.published, Gone: true})
-		} else if has && (!had || was.Target != is.Target || !maps.Equal(was.Targets, is.Targets) || !slices.Equal(was.Addrs, is.Addrs) ||
-			!slices.Equal(was.Backends, is.Backends) || !slices.Equal(was.Backends6, is.Backends6)) {
+		}
+	}
+	for k, is := range after.ports {
+		if was, had := before.ports[k]; !had || !was.equal(is) {
 			p.Publish = append(p.Publish, is)
 		}
 	}

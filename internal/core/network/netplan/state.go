@@ -50,9 +50,10 @@ type members struct {
 type endpoint struct {
 	*skepv1.OverlayEndpoint
 
-	key    Key
-	at     netip.Addr // address of its node
-	v4, v6 netip.Addr // zero without one
+	key     Key
+	at      netip.Addr         // address of its node
+	v4, v6  netip.Addr         // zero without one
+	targets map[portKey]uint16 // of its published ports
 }
 
 // few is a list of endpoints that share an address or a name. It usually has one element.
@@ -377,7 +378,7 @@ func (s *State) dropEndpoint(k Key) {
 }
 
 func readEndpoint(msg *skepv1.OverlayEndpoint) *endpoint {
-	e := &endpoint{OverlayEndpoint: msg, key: keyOf(msg.GetKey())}
+	e := &endpoint{OverlayEndpoint: msg, key: keyOf(msg.GetKey()), targets: readTargets(msg.GetPorts())}
 	e.at, _ = netip.ParseAddr(msg.GetNodeAddr())
 	for _, text := range msg.GetAddresses() {
 		switch a := prefixAddr(text); {

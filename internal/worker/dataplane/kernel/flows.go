@@ -12,55 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GoneAddrs matches connections whose replies come from a removed address, except those that both sides have closed.
-// The kernel replaces such a connection when the client reuses its port, often with the same id, so a deletion meant
-// for the old entry would hit the new one.
-type GoneAddrs map[netip.Addr]bool
-
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (g GoneAddrs) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	a, ok := netip.AddrFromSlice(f.Reverse.SrcIP)
-	return ok && g[a.Unmap()] && !inState(f, nl.TCP_CONNTRACK_TIME_WAIT)
-}
-
 func inState(f *netlink.ConntrackFlow, state uint8) bool {
 	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
 	return ok && tcp.State == state
-}
-
-// EndFlows deletes a namespace's conntrack entries for removed addresses, and returns the open TCP connections among
-// them. After the deletion, a connection's next segment reaches another backend, which resets it; clients that are
-// only waiting must be reset explicitly (EndSockets).
-func EndFlows(ns netns.NsHandle, g GoneAddrs) (ended []*netlink.ConntrackFlow, err error) {
-	families := map[netlink.InetFamily]bool{}
-	for a := range g {
-		if a.Is4() {
-			families[unix.AF_INET] = true
-		} else {
-			families[unix.AF_INET6] = true
-		}
-	}
-	err = Within(ns, func() error {
-		var errs []error
-		for f := range families {
-			flows, err := endFamily(f, g)
-			ended, errs = append(ended, flows...), append(errs, err)
-		}
-		return errors.Join(errs...)
-	})
-	return ended, err
-}
-
-func endFamily(f netlink.InetFamily, g GoneAddrs) ([]*netlink.ConntrackFlow, error) {
-	ending, err := FlowsOf(f, g)
-	if err != nil || len(ending) == 0 {
-		return nil, err
-	}
-	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, f, g)
-	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return nil, fmt.Errorf("terminate connections: %w", err)
-	}
-	return slices.DeleteFunc(ending, func(f *netlink.ConntrackFlow) bool { return !open(f) }), nil
 }
 
 // open reports whether a flow is a TCP connection on which a client may still be waiting. The kernel tracks closed ones
@@ -76,61 +30,6 @@ func FlowsOf(f netlink.InetFamily, match netlink.CustomConntrackFilter) ([]*netl
 		return nil, fmt.Errorf("list connections: %w", err)
 	}
 	return slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool { return !match.MatchConntrackFlow(f) }), nil
-}
-
-// EndSockets resets the client sockets of flows in a namespace.
-func EndSockets(ns netns.NsHandle, flows []*netlink.ConntrackFlow) error {
-	if len(flows) == 0 {
-		return nil
-	}
-	return Within(ns, func() error {
-		for _, flow := range flows {
-			resetConnection(flow.Forward)
-		}
-		return nil
-	})
-}
-
-// answers holds the source and destination of a flow's replies.
-type answers struct{ from, to netip.AddrPort }
-
-// behind matches flows whose answers are those given.
-type behind map[answers]bool
-
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (b behind) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	from, ok := netip.AddrFromSlice(f.Reverse.SrcIP)
-	to, ok2 := netip.AddrFromSlice(f.Reverse.DstIP)
-	return ok && ok2 && f.Forward.Protocol == unix.IPPROTO_TCP &&
-		b[answers{netip.AddrPortFrom(from.Unmap(), f.Reverse.SrcPort), netip.AddrPortFrom(to.Unmap(), f.Reverse.DstPort)}]
-}
-
-// EndClients resets the connections of clients in a namespace. flows are the same connections as tracked in another
-// namespace, where their source is one of the addresses in host.
-func EndClients(ns netns.NsHandle, flows []*netlink.ConntrackFlow, host []netip.Addr) error {
-	list := map[netlink.InetFamily]behind{}
-	for _, f := range flows {
-		from, ok := netip.AddrFromSlice(f.Forward.SrcIP)
-		to, ok2 := netip.AddrFromSlice(f.Forward.DstIP)
-		family := netlink.InetFamily(unix.AF_INET)
-		switch from = from.Unmap(); {
-		case !ok || !ok2 || !slices.Contains(host, from):
-			continue // it came from elsewhere
-		case from.Is6():
-			family = unix.AF_INET6
-		}
-		if list[family] == nil {
-			list[family] = behind{}
-		}
-		list[family][answers{netip.AddrPortFrom(to.Unmap(), f.Forward.DstPort), netip.AddrPortFrom(from, f.Forward.SrcPort)}] = true
-	}
-	var errs []error
-	for family, match := range list {
-		var clients []*netlink.ConntrackFlow
-		err := Within(ns, func() (err error) { clients, err = FlowsOf(family, match); return err })
-		errs = append(errs, err, EndSockets(ns, clients))
-	}
-	return errors.Join(errs...)
 }
 
 // toNode matches UDP flows to this node's ports that are delivered to the node itself, without translation.
@@ -233,8 +132,14 @@ func EndConnections(own netip.Addr, match netlink.CustomConntrackFilter) (int, e
 		if !open(f) {
 			continue
 		}
-		resetConnection(f.Forward) // one of the two ends is in this namespace
-		resetConnection(f.Reverse)
+		resetConnection(tupleOf(f.Forward)) // one of the two ends is in this namespace
+		resetConnection(tupleOf(f.Reverse))
 	}
 	return len(flows), nil
+}
+
+func tupleOf(t netlink.IPTuple) tuple {
+	from, _ := netip.AddrFromSlice(t.SrcIP)
+	to, _ := netip.AddrFromSlice(t.DstIP)
+	return tuple{netip.AddrPortFrom(from.Unmap(), t.SrcPort), netip.AddrPortFrom(to.Unmap(), t.DstPort)}
 }

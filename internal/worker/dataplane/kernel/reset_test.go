@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -46,7 +47,7 @@ func resetBesideListener(ctx context.Context) error {
 	}
 	defer listener.Close()
 
-	resetConnection(netlink.IPTuple{SrcIP: net.IPv4(127, 0, 0, 9), SrcPort: 80, DstIP: net.IPv4(127, 0, 0, 1), DstPort: 40000})
+	resetConnection(tuple{netip.MustParseAddrPort("127.0.0.9:80"), netip.MustParseAddrPort("127.0.0.1:40000")})
 	server := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 80}
 	client, err := net.DialTCP("tcp4", nil, server)
 	if err != nil {
@@ -55,7 +56,7 @@ func resetBesideListener(ctx context.Context) error {
 	defer client.Close()
 
 	local := client.LocalAddr().(*net.TCPAddr)
-	resetConnection(netlink.IPTuple{SrcIP: local.IP, SrcPort: uint16(local.Port), DstIP: server.IP, DstPort: 80})
+	resetConnection(tuple{local.AddrPort(), netip.MustParseAddrPort("127.0.0.1:80")})
 	if err := client.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err
 	}

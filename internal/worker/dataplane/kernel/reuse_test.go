@@ -71,7 +71,7 @@ func reusePorts(ns netns.NsHandle) error {
 	}
 	var ending errgroup.Group
 	ending.Go(func() error {
-		_, err := EndFlows(ns, GoneAddrs{netip.MustParseAddr(first): true})
+		_, err := EndFlows(ns, map[netip.Addr]bool{netip.MustParseAddr(first): true}, nil)
 		return err
 	})
 	if err := errors.Join(connectAll(), ending.Wait(), leadTo(unused)); err != nil {

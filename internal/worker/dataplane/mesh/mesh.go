@@ -1,7 +1,6 @@
 package mesh
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -141,6 +140,8 @@ func (m *Mesh) meshRules(f nftables.TableFamily, ports []netplan.Published, keep
 	}
 	for _, p := range ports {
 		published.Elements = append(published.Elements, publishedElement(p))
+	}
+	for _, p := range oneOfEachRange(ports) {
 		s.Chains = append(s.Chains, publishedChain(t, p))
 	}
 	return s
@@ -206,42 +207,6 @@ func publishedSet(t *nftables.Table) *nft.Set {
 	}}
 }
 
-func publishedElement(p netplan.Published) nftables.SetElement {
-	return nftables.SetElement{
-		Key:         nft.PortKey(p.Protocol, p.Published),
-		VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: publishedChainName(p)},
-	}
-}
-
-func publishedChainName(p netplan.Published) string {
-	return fmt.Sprintf("port_%d_%d", p.Protocol, p.Published)
-}
-
-// publishedChain returns the chain that translates a port to its backends. Without backends it is empty, so the traffic
-// is refused as for a closed port.
-func publishedChain(t *nftables.Table, p netplan.Published) *nft.Chain {
-	ch := &nft.Chain{Chain: &nftables.Chain{Name: publishedChainName(p), Table: t}}
-	backends := p.Backends
-	if t.Family == nftables.TableFamilyIPv6 {
-		backends = p.Backends6
-	}
-	byTarget := map[uint16][]netip.Addr{}
-	for _, b := range backends {
-		target := cmp.Or(p.Targets[b], p.Target)
-		byTarget[target] = append(byTarget[target], b)
-	}
-	left := len(backends)
-	for _, target := range slices.Sorted(maps.Keys(byTarget)) {
-		group := byTarget[target]
-		r := nft.ToBackend(group, target)
-		if len(group) < left {
-			r.Exprs = append(nft.Chance(len(group), left), r.Exprs...)
-		}
-		ch.Rules, left = append(ch.Rules, r), left-len(group)
-	}
-	return ch
-}
-
 // Plan is the desired state of a node's part of the routing mesh.
 type Plan struct {
 	State *netplan.State
@@ -287,6 +252,7 @@ type meshState struct {
 	ports   map[meshPort]netplan.Published // those that are published here; nil without rules
 	keepers map[netip.Addr]bool
 	held    map[meshPort]holding
+	sockets int // in held
 	owners  map[meshPort]portOwner
 	refused string     // why there is no mesh on this node; empty if there may be one
 	moved   bool       // a port was taken, or given up, since the rules were written
@@ -361,42 +327,24 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 	if slices.ContainsFunc(changes, m.rebinds) {
 		return m.rewrite(m.ports)
 	}
-	ports := make([]netplan.Published, 0, len(changes))
-	known := map[meshPort]bool{}
-	moved := false
-	for _, p := range changes {
-		at := meshPortOf(p)
-		_, known[at] = m.ports[at]
-		if p.Gone {
-			m.freePort(at)
-		} else if !known[at] && !m.holdPort(p) {
-			continue
-		}
-		if !p.Gone || known[at] {
-			ports = append(ports, p)
-			moved = moved || p.Gone || !known[at]
-		}
-	}
+	before, after := m.hold(changes)
+	moved := !slices.EqualFunc(before, after, func(a, b netplan.Published) bool { return meshPortOf(a) == meshPortOf(b) })
 	keep = slices.DeleteFunc(slices.Clone(keep), func(k netplan.Keeper) bool { return k.Gone != m.keepers[k.Addr] })
 	failed := false
 	for _, w := range m.families() {
 		// The full ruleset is compiled at the next comparison.
 		w.inner.Recheck()
-		err := changeMesh(m.Space.NS, w.inner.Rules.Table, ports, known, keep)
+		err := changeMesh(m.Space.NS, w.inner.Rules.Table, before, after, keep)
 		if err == nil && moved {
 			w.host.Recheck()
-			err = changeOpen(m.host.NS, w.host.Rules.Table, ports, known)
+			err = changeOpen(m.host.NS, w.host.Rules.Table, before, after)
 		}
 		failed = failed || err != nil
 	}
-	before := maps.Clone(m.ports)
-	for _, p := range ports {
-		if p.Gone {
-			delete(m.ports, meshPortOf(p))
-		} else {
-			m.ports[meshPortOf(p)] = p
-		}
+	for _, p := range before {
+		delete(m.ports, meshPortOf(p))
 	}
+	maps.Copy(m.ports, byPort(after))
 	for _, k := range keep {
 		if k.Gone {
 			delete(m.keepers, k.Addr)
@@ -405,9 +353,9 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 		}
 	}
 	if failed { // our table was changed externally: rewrite all of it
-		return m.rewrite(before)
+		return errors.Join(m.rewrite(m.ports), m.redirect(byPort(before), byPort(after)))
 	}
-	return m.redirect(before)
+	return m.redirect(byPort(before), byPort(after))
 }
 
 // rewrite writes all rules from the plan; before holds the previous port mappings.
@@ -416,23 +364,23 @@ func (m *Mesh) rewrite(before map[meshPort]netplan.Published) error {
 	if err := m.write(m.host.NS); err != nil {
 		return err
 	}
-	return m.redirect(before)
+	return m.redirect(before, m.ports)
 }
 
-// redirect deletes stale UDP conntrack entries, so that clients with a fixed source port follow the current port
-// mappings; before holds the previous ones.
-func (m *Mesh) redirect(before map[meshPort]netplan.Published) error {
+// redirect deletes stale UDP conntrack entries, so that clients with a fixed source port follow a change of port
+// mappings.
+func (m *Mesh) redirect(before, now map[meshPort]netplan.Published) error {
 	published := func(netplan.Published) bool { return true }
 	_, inner := m.hops()
-	come, gone := datagrams(before, m.ports, published), datagrams(m.ports, before, published)
-	for at, p := range m.ports {
+	come, gone := datagrams(before, now, published), datagrams(now, before, published)
+	for at, p := range now {
 		if was, ok := before[at]; ok && p.Protocol == unix.IPPROTO_UDP && !slices.Equal(was.Addrs, p.Addrs) {
 			come[p.Published], gone[p.Published] = true, true
 		}
 	}
 	return errors.Join(
 		kernel.ForgetFlowsToNewPorts(m.Space.NS,
-			datagrams(before, m.ports, func(p netplan.Published) bool { return len(p.Backends)+len(p.Backends6) > 0 })),
+			datagrams(before, now, func(p netplan.Published) bool { return len(p.Backends)+len(p.Backends6) > 0 })),
 		kernel.ForgetFlowsToNewPorts(m.host.NS, come),
 		kernel.ForgetFlowsToRemovedPorts(m.host.NS, gone, inner.Addrs()))
 }
@@ -460,65 +408,30 @@ func datagrams(before, now map[meshPort]netplan.Published, so func(netplan.Publi
 }
 
 // changeOpen changes the host's set of published ports.
-func changeOpen(ns netns.NsHandle, t *nftables.Table, ports []netplan.Published, known map[meshPort]bool) error {
-	var come, gone []nftables.SetElement
-	for _, p := range ports {
-		switch {
-		case p.Gone:
-			gone = append(gone, openElement(p))
-		case !known[meshPortOf(p)]:
-			come = append(come, openElement(p))
-		}
-	}
+func changeOpen(ns netns.NsHandle, t *nftables.Table, before, after []netplan.Published) error {
 	c, err := nft.Open(ns)
 	if err != nil {
 		return err
 	}
-	set := openSet(t).Set
-	for more := range slices.Chunk(come, nft.MaxElements) {
-		err = errors.Join(err, c.SetAddElements(set, more))
+	open := func(ports []netplan.Published) []nftables.SetElement {
+		return elementsOf(slices.DeleteFunc(slices.Clone(ports), func(p netplan.Published) bool { return p.Addrs != nil }), openElement)
 	}
-	for less := range slices.Chunk(gone, nft.MaxElements) {
-		err = errors.Join(err, c.SetDeleteElements(set, less))
-	}
-	if err != nil {
-		return fmt.Errorf("update the set of published ports: %w", err)
+	if _, err := nft.ChangeElements(c, openSet(t).Set, open(before), open(after)); err != nil {
+		return err
 	}
 	return c.Flush()
 }
 
-// changeMesh applies changes of ports and keepers to one family's table. known says which ports the kernel already has.
-func changeMesh(ns netns.NsHandle, t *nftables.Table, ports []netplan.Published, known map[meshPort]bool, keep []netplan.Keeper) error {
+// changeMesh applies changes of ports and keepers to one family's table.
+func changeMesh(ns netns.NsHandle, t *nftables.Table, before, after []netplan.Published, keep []netplan.Keeper) error {
 	c, err := nft.Open(ns)
 	if err != nil {
 		return err
 	}
-	published, keepers := publishedSet(t), keeperSet(t)
-	for _, p := range ports {
-		ch := publishedChain(t, p)
-		switch {
-		case p.Gone:
-			err = c.SetDeleteElements(published.Set, []nftables.SetElement{publishedElement(p)})
-			c.FlushChain(ch.Chain)
-			c.DelChain(ch.Chain)
-		case known[meshPortOf(p)]:
-			c.FlushChain(ch.Chain)
-		default:
-			c.AddChain(ch.Chain)
-			err = c.SetAddElements(published.Set, []nftables.SetElement{publishedElement(p)})
-		}
-		if err != nil {
-			return fmt.Errorf("publish port %d: %w", p.Published, err)
-		}
-		if p.Gone {
-			continue
-		}
-		for _, r := range ch.Rules {
-			if err := r.Add(c, ch.Chain); err != nil {
-				return err
-			}
-		}
+	if err := changeRanges(c, t, before, after); err != nil {
+		return err
 	}
+	keepers := keeperSet(t)
 	for _, k := range keep {
 		if nft.Family(k.Addr) != t.Family {
 			continue
@@ -586,7 +499,7 @@ func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 		}
 	}
 	if x.Repair { // else nothing was written
-		errs = append(errs, m.redirect(before), m.forgetFormer())
+		errs = append(errs, m.redirect(before, m.ports), m.forgetFormer())
 	}
 	return errors.Join(errs...)
 }

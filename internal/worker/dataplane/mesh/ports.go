@@ -6,17 +6,13 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/network/netplan"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/local"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -36,8 +32,19 @@ func (p meshPort) String() string {
 }
 
 func (p meshPort) protocol() string {
-	return map[uint16]string{unix.IPPROTO_TCP: "tcp", unix.IPPROTO_UDP: "udp", unix.IPPROTO_SCTP: "sctp"}[p[0]]
+	switch p[0] {
+	case unix.IPPROTO_TCP:
+		return "tcp"
+	case unix.IPPROTO_UDP:
+		return "udp"
+	case unix.IPPROTO_SCTP:
+		return "sctp"
+	}
+	return ""
 }
+
+// inLargeRange reports whether a port is one of so many that it is not proxied at ::1, which costs a goroutine and a buffer.
+func inLargeRange(p netplan.Published) bool { return int(p.Last-p.First)+1 >= portrange.Large }
 
 // holding is what holds one published port.
 type holding struct {
@@ -46,7 +53,8 @@ type holding struct {
 }
 
 // bindAll holds a port at all addresses.
-func (m *Mesh) bindAll(p meshPort) (held []*local.Reservation, err error) {
+func (m *Mesh) bindAll(want netplan.Published) (held []*local.Reservation, err error) {
+	p := meshPortOf(want)
 	err = kernel.Within(m.host.NS, func() error {
 		r, err := local.BindPort(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1]})
 		if err != nil {
@@ -61,14 +69,14 @@ func (m *Mesh) bindAll(p meshPort) (held []*local.Reservation, err error) {
 		}
 		return err
 	})
-	if err == nil && len(held) == 1 { // otherwise the kernel forwards IPv6 traffic
+	if err == nil && len(held) == 1 && !inLargeRange(want) { // otherwise the kernel forwards IPv6 traffic
 		held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
 	}
 	return held, err
 }
 
 // holdPort holds a published port and reports whether this node may publish it.
-func (m *Mesh) holdPort(want netplan.Published) bool {
+func (m *Mesh) holdPort(want netplan.Published, others *listeners) bool {
 	p := meshPortOf(want)
 	if m.avoided[p] {
 		m.setTaken(p, portOwner{name: "the swarm itself"})
@@ -85,12 +93,12 @@ func (m *Mesh) holdPort(want netplan.Published) bool {
 	var held []*local.Reservation
 	var err error
 	if want.Addrs == nil {
-		held, err = m.bindAll(p)
+		held, err = m.bindAll(want)
 	} else {
 		held, err = m.bindAddrs(p, want.Addrs)
 	}
 	if err == nil {
-		m.held[p] = holding{want.Addrs, held}
+		m.held[p] = holding{want.Addrs, m.afford(want, held)}
 		m.setTaken(p, portOwner{})
 		return true
 	}
@@ -99,10 +107,42 @@ func (m *Mesh) holdPort(want netplan.Published) bool {
 	}
 	var by portOwner
 	if model.KindOf(err) == model.Conflict { // if the kernel cannot bind the port, no process can listen on it either
-		by = m.holderOf(p)
+		by = m.holderOf(p, others)
 	}
 	m.setTaken(p, by)
 	return by.name == ""
+}
+
+// afford returns the sockets that hold a port, or closes them if the port is in a large range and the mesh has used half
+// of the process's file descriptors. The port is then published without being reserved.
+func (m *Mesh) afford(want netplan.Published, sockets []*local.Reservation) []*local.Reservation {
+	var limit unix.Rlimit
+	optional := inLargeRange(want) && !slices.ContainsFunc(sockets, func(r *local.Reservation) bool { return r.Six != nil })
+	if optional && unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil && uint64(m.sockets) >= limit.Cur/2 {
+		for _, r := range sockets {
+			r.Close()
+		}
+		return nil
+	}
+	m.sockets += len(sockets)
+	return sockets
+}
+
+// hold holds and releases the ports of a change. It returns those of them that were and that will be published here.
+func (m *Mesh) hold(changes []netplan.Published) (before, after []netplan.Published) {
+	var others listeners
+	for _, p := range changes {
+		was, known := m.ports[meshPortOf(p)]
+		if known {
+			before = append(before, was)
+		}
+		if p.Gone {
+			m.freePort(meshPortOf(p))
+		} else if known || m.holdPort(p, &others) {
+			after = append(after, p)
+		}
+	}
+	return before, after
 }
 
 // portOwner is the owner of a conflicting port: a name, and the inode of its socket if it has one.
@@ -134,6 +174,7 @@ func (m *Mesh) freePort(p meshPort) {
 	for _, r := range m.held[p].sockets {
 		r.Close()
 	}
+	m.sockets -= len(m.held[p].sockets)
 	delete(m.held, p)
 	delete(m.owners, p)
 	m.taken(len(m.owners))
@@ -169,9 +210,10 @@ func (m *Mesh) ReleaseTCP(port uint16) bool {
 func (m *Mesh) open(ports []netplan.Published) []netplan.Published {
 	wanted := map[meshPort]bool{}
 	var out []netplan.Published
+	var others listeners
 	for _, p := range ports {
 		wanted[meshPortOf(p)] = true
-		if m.holdPort(p) {
+		if m.holdPort(p, &others) {
 			out = append(out, p)
 		}
 	}
@@ -202,64 +244,4 @@ func (m *Mesh) reportTaken(x *kernel.Report) {
 	for _, p := range m.sortedTaken() {
 		x.AddUnrepairable(kernel.KindRules, "routing mesh: port %s is not published here: %s listens there", p, m.owners[p].name)
 	}
-}
-
-// holderOf returns the owner of a port that cannot be bound, or zero if nothing listens there: an outgoing connection
-// from the port does not prevent publishing it.
-func (m *Mesh) holderOf(p meshPort) portOwner {
-	if id := m.reserved.Holder(p.protocol(), p[1]); id != "" {
-		return portOwner{name: fmt.Sprintf("container %.12s", id)}
-	}
-	var sockets []*netlink.Socket
-	err := kernel.Within(m.host.NS, func() error {
-		for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-			list := netlink.SocketDiagTCP
-			if p[0] == unix.IPPROTO_UDP {
-				list = netlink.SocketDiagUDP
-			}
-			some, err := list(family)
-			if err != nil {
-				return err
-			}
-			sockets = append(sockets, some...)
-		}
-		return nil
-	})
-	if err != nil { // the kernel does not support the query
-		return portOwner{name: someProcess}
-	}
-	const listening = 10 // TCP_LISTEN
-	for _, s := range sockets {
-		if s.ID.SourcePort == p[1] && (p[0] == unix.IPPROTO_UDP || s.State == listening) {
-			if had := m.owners[p]; had.inode == s.INode {
-				return had
-			}
-			return portOwner{processOf(s.INode), s.INode}
-		}
-	}
-	return portOwner{}
-}
-
-// someProcess describes the owner of a port whose process cannot be identified.
-const someProcess = "a process of this node"
-
-// processOf names the process that has a socket.
-func processOf(inode uint32) string {
-	socket := "socket:[" + strconv.FormatUint(uint64(inode), 10) + "]"
-	links, err := filepath.Glob("/proc/[0-9]*/fd/*")
-	if err != nil {
-		return someProcess
-	}
-	for _, link := range links {
-		if to, err := os.Readlink(link); err != nil || to != socket {
-			continue
-		}
-		pid := strings.Split(link, "/")[2]
-		name, err := os.ReadFile(filepath.Join("/proc", pid, "comm"))
-		if err != nil {
-			break
-		}
-		return fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(name)), pid)
-	}
-	return someProcess
 }

@@ -63,22 +63,17 @@ func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error
 	for _, ch := range s.Chains {
 		hadChains[ch.Name] = ch
 	}
-	type edit struct {
-		set         *Set
-		add, remove []nftables.SetElement
-	}
-	edits := make([]edit, 0, len(to.Sets))
+	had := map[string][]nftables.SetElement{}
 	for _, set := range to.Sets {
-		e := edit{set: set, add: set.Elements}
-		if had := hadSets[set.Name]; had != nil {
-			e.add, e.remove = diffElements(had.Elements, set.Elements)
+		if old := hadSets[set.Name]; old != nil {
+			had[set.Name] = old.Elements
 			delete(hadSets, set.Name)
-		} else if err := addSet(c, set.Set, nil); err != nil {
-			return false, fmt.Errorf("make nftables set %s: %w", set.Name, err)
-		} else {
-			changed = true
+			continue
 		}
-		edits = append(edits, e)
+		if err := addSet(c, set.Set, nil); err != nil {
+			return false, fmt.Errorf("make nftables set %s: %w", set.Name, err)
+		}
+		changed = true
 	}
 	var write []*Chain
 	for _, ch := range to.Chains {
@@ -94,18 +89,12 @@ func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error
 		}
 		write = append(write, ch)
 	}
-	for _, e := range edits {
-		for some := range slices.Chunk(e.remove, MaxElements) {
-			if err := c.SetDeleteElements(e.set.Set, some); err != nil {
-				return false, fmt.Errorf("delete from nftables set %s: %w", e.set.Name, err)
-			}
+	for _, set := range to.Sets {
+		some, err := ChangeElements(c, set.Set, had[set.Name], set.Elements)
+		if err != nil {
+			return false, err
 		}
-		for some := range slices.Chunk(e.add, MaxElements) {
-			if err := c.SetAddElements(e.set.Set, some); err != nil {
-				return false, fmt.Errorf("fill nftables set %s: %w", e.set.Name, err)
-			}
-		}
-		changed = changed || len(e.add)+len(e.remove) > 0
+		changed = changed || some
 	}
 	for _, ch := range write {
 		for _, r := range ch.Rules {
@@ -130,6 +119,23 @@ func (s *Ruleset) change(c *nftables.Conn, to *Ruleset) (changed bool, err error
 		}
 	}
 	return changed || len(write)+len(hadSets)+len(hadChains) > 0, nil
+}
+
+// ChangeElements adds the operations that turn a set's elements from had into want to a transaction, and reports whether
+// there are any.
+func ChangeElements(c *nftables.Conn, set *nftables.Set, had, want []nftables.SetElement) (bool, error) {
+	add, remove := diffElements(had, want)
+	for some := range slices.Chunk(remove, MaxElements) {
+		if err := c.SetDeleteElements(set, some); err != nil {
+			return false, fmt.Errorf("delete from nftables set %s: %w", set.Name, err)
+		}
+	}
+	for some := range slices.Chunk(add, MaxElements) {
+		if err := c.SetAddElements(set, some); err != nil {
+			return false, fmt.Errorf("fill nftables set %s: %w", set.Name, err)
+		}
+	}
+	return len(add)+len(remove) > 0, nil
 }
 
 // diffElements returns the elements to add and remove to turn had into want. An element whose value changed is in

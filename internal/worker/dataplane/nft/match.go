@@ -29,6 +29,13 @@ func Destination(f nftables.TableFamily) *expr.Payload {
 	return p
 }
 
+// Source loads the source address of a packet.
+func Source(f nftables.TableFamily) *expr.Payload {
+	p := Destination(f)
+	p.Offset -= p.Len
+	return p
+}
+
 // Protocol matches a transport protocol by its number.
 func Protocol(p byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: Reg0}, &expr.Cmp{Op: expr.CmpOpEq, Register: Reg0, Data: []byte{p}}}
@@ -79,6 +86,27 @@ func ToBackend(backends []netip.Addr, port uint16) Rule {
 		nat.RegProtoMin, nat.Specified = reg4, true
 	}
 	r.Exprs = append(r.Exprs, nat)
+	return r
+}
+
+// ToBackendRange is ToBackend for the consecutive ports first to last, whose targets begin at target.
+func ToBackendRange(backends []netip.Addr, first, last, target uint16) Rule {
+	switch {
+	case first == last:
+		return ToBackend(backends, target)
+	case first == target:
+		return ToBackend(backends, 0)
+	}
+	r := ToBackend(backends, target)
+	for i := range int(last-first) + 1 {
+		r.Ports = append(r.Ports, nftables.SetElement{
+			Key: binary.BigEndian.AppendUint16(nil, first+uint16(i)), Val: binary.BigEndian.AppendUint16(nil, target+uint16(i)),
+		})
+	}
+	loadPort := len(r.Exprs) - 2
+	r.Exprs = slices.Replace[[]expr.Any, expr.Any](r.Exprs, loadPort, loadPort+1,
+		&expr.Payload{DestRegister: reg4, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
+		&expr.Lookup{SourceRegister: reg4, DestRegister: reg4, IsDestRegSet: true})
 	return r
 }
 
@@ -168,6 +196,9 @@ func LoopbackChain(t *nftables.Table, link string) *Chain {
 
 // From matches packets whose source is in a prefix.
 func From(p netip.Prefix) []expr.Any { return compareSource(expr.CmpOpEq, p) }
+
+// To matches packets whose destination is in a prefix.
+func To(p netip.Prefix) []expr.Any { return compareDestination(expr.CmpOpEq, p) }
 
 // NotFrom matches packets whose source is outside a prefix.
 func NotFrom(p netip.Prefix) []expr.Any { return compareSource(expr.CmpOpNeq, p) }

@@ -76,10 +76,12 @@ type Chain struct {
 	Rules []Rule
 }
 
-// Rule is a list of expressions. A Lookup without a set name refers to Choices, which becomes an anonymous map.
+// Rule is a list of expressions. A Lookup without a set name refers to an anonymous map: that of Choices if its key is in
+// Reg0, otherwise that of Ports.
 type Rule struct {
 	Exprs   []expr.Any
-	Choices []nftables.SetElement
+	Choices []nftables.SetElement // from numbers to addresses
+	Ports   []nftables.SetElement // from ports to ports
 }
 
 // Tag is the digest of a rule.
@@ -90,7 +92,7 @@ func (r Rule) Tag() []byte {
 		_, _ = fmt.Fprintf(h, "%T", e) // a hash never fails
 		_ = enc.Encode(e)
 	}
-	for _, c := range r.Choices {
+	for _, c := range slices.Concat(r.Choices, r.Ports) {
 		h.Write(c.Key)
 		h.Write(c.Val)
 	}
@@ -99,49 +101,60 @@ func (r Rule) Tag() []byte {
 
 // Open returns a connection that acts in a namespace.
 func Open(ns netns.NsHandle) (*nftables.Conn, error) {
-	c, err := nftables.New(nftables.WithNetNSFd(int(ns)), nftables.WithSockOptions(func(conn *mdnetlink.Conn) error {
-		// A transaction is one message: thousands of elements must fit.
-		return errors.Join(conn.SetWriteBuffer(8<<20), conn.SetReadBuffer(8<<20))
-	}))
+	c, err := nftables.New(nftables.WithNetNSFd(int(ns)), nftables.WithSockOptions(makeRoom))
 	if err != nil {
 		return nil, fmt.Errorf("open nftables: %w", err)
 	}
 	return c, nil
 }
 
+// makeRoom enlarges the buffers of a connection. A transaction is one message: thousands of elements must fit.
+func makeRoom(conn *mdnetlink.Conn) error {
+	return errors.Join(conn.SetWriteBuffer(8<<20), conn.SetReadBuffer(8<<20))
+}
+
 // Add puts the rule at the end of a chain.
 func (r Rule) Add(c *nftables.Conn, ch *nftables.Chain) error {
-	exprs := r.Exprs
-	if r.Choices != nil {
-		data := nftables.TypeIPAddr
-		if len(r.Choices[0].Val) == 16 {
-			data = nftables.TypeIP6Addr
+	exprs := slices.Clone(r.Exprs)
+	for i, e := range exprs {
+		l, ok := e.(*expr.Lookup)
+		if !ok || l.SetName != "" {
+			continue
 		}
-		anonymous := &nftables.Set{
-			Table: ch.Table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeInteger, DataType: data,
+		anonymous, err := r.addMap(c, ch.Table, l)
+		if err != nil {
+			return err
 		}
-		// Passing elements here would fix the map's size at their number.
-		if err := addSet(c, anonymous, nil); err != nil {
-			return fmt.Errorf("make map: %w", err)
-		}
-		open := *anonymous
-		open.Anonymous = false // until a rule refers to it, elements may come
-		for more := range slices.Chunk(r.Choices, MaxElements) {
-			if err := c.SetAddElements(&open, more); err != nil {
-				return fmt.Errorf("fill map: %w", err)
-			}
-		}
-		exprs = slices.Clone(exprs)
-		for i, e := range exprs {
-			if l, ok := e.(*expr.Lookup); ok && l.SetName == "" {
-				named := *l
-				named.SetName, named.SetID = anonymous.Name, anonymous.ID
-				exprs[i] = &named
-			}
-		}
+		named := *l
+		named.SetName, named.SetID = anonymous.Name, anonymous.ID
+		exprs[i] = &named
 	}
 	c.AddRule(&nftables.Rule{Table: ch.Table, Chain: ch, Exprs: exprs, UserData: userdata.Append(nil, userdata.TypeComment, r.Tag())})
 	return nil
+}
+
+// addMap adds the anonymous map of one of the rule's lookups.
+func (r Rule) addMap(c *nftables.Conn, t *nftables.Table, l *expr.Lookup) (*nftables.Set, error) {
+	elements, key, data := r.Choices, nftables.TypeInteger, nftables.TypeIPAddr
+	switch {
+	case l.SourceRegister != Reg0:
+		elements, key, data = r.Ports, nftables.TypeInetService, nftables.TypeInetService
+	case len(r.Choices[0].Val) == 16:
+		data = nftables.TypeIP6Addr
+	}
+	anonymous := &nftables.Set{Table: t, Anonymous: true, Constant: true, IsMap: true, KeyType: key, DataType: data}
+	// Passing elements here would fix the map's size at their number.
+	if err := addSet(c, anonymous, nil); err != nil {
+		return nil, fmt.Errorf("make map: %w", err)
+	}
+	open := *anonymous
+	open.Anonymous = false // until a rule refers to it, elements may come
+	for more := range slices.Chunk(elements, MaxElements) {
+		if err := c.SetAddElements(&open, more); err != nil {
+			return nil, fmt.Errorf("fill map: %w", err)
+		}
+	}
+	return anonymous, nil
 }
 
 // Write replaces the table by the ruleset in one transaction.
@@ -150,23 +163,14 @@ func (s *Ruleset) Write(ns netns.NsHandle) error {
 	if err != nil {
 		return err
 	}
-	if len(zones) > 0 {
-		err = s.writeWith(ns, zones)
-	} else {
-		var c *nftables.Conn
-		if c, err = Open(ns); err != nil {
-			return err
-		}
-		err = s.send(c)
-	}
-	if err != nil {
+	if err := s.writeWith(ns, zones); err != nil {
 		return fmt.Errorf("make nftables table %s: %w", s.Table.Name, err)
 	}
 	return nil
 }
 
-// send replaces the table through c, without the rules that assign a zone.
-func (s *Ruleset) send(c *nftables.Conn) error {
+// add adds the replacement of the table to a transaction, without the rules that assign a zone.
+func (s *Ruleset) add(c *nftables.Conn) error {
 	c.AddTable(s.Table)
 	c.DelTable(s.Table)
 	c.AddTable(s.Table)
@@ -212,7 +216,7 @@ func (s *Ruleset) send(c *nftables.Conn) error {
 			}
 		}
 	}
-	return c.Flush()
+	return nil
 }
 
 // differs describes how the kernel's table differs from the ruleset; empty if they match.

@@ -55,6 +55,14 @@ func (w *Watched) Want(r *Ruleset) {
 	w.Rules = r
 }
 
+// Committed records one successful transaction of the caller in the namespace, which spares the next Ensure its
+// comparison. The caller keeps Rules equal to what its transactions have made of the table.
+func (w *Watched) Committed() {
+	if w.gen != 0 {
+		w.gen++
+	}
+}
+
 // Ensure makes the kernel match the ruleset in ns. what names it in the report.
 func (w *Watched) Ensure(ns netns.NsHandle, x *kernel.Report, what string) error {
 	var gen uint32

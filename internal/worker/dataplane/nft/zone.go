@@ -2,7 +2,6 @@ package nft
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -104,38 +103,15 @@ func marshalZone(ct *expr.Ct) ([]byte, error) {
 
 // writeWith replaces the table in a transaction that ends with the zone rules. They cannot follow in a second one:
 // until then, packets of established connections would be tracked in the wrong zone, which resets the connections.
-//
-// The library accepts no encoded messages, so its batch is recorded with the hook that it provides for tests.
-func (s *Ruleset) writeWith(ns netns.NsHandle, zones []mdnetlink.Message) error {
-	var batch []mdnetlink.Message
-	recorder, err := nftables.New(nftables.WithTestDial(func(sent []mdnetlink.Message) ([]mdnetlink.Message, error) {
-		batch = append(batch, sent...)
-		return nil, nil
-	}))
+func (s *Ruleset) writeWith(ns netns.NsHandle, zones Batch) error {
+	batch, err := Record(s.add)
 	if err != nil {
 		return err
 	}
-	if err := s.send(recorder); err != nil {
+	var session Session
+	defer session.Close()
+	if err := session.Open(ns); err != nil {
 		return err
 	}
-	return sendBatch(ns, slices.Insert(batch, len(batch)-1, zones...))
-}
-
-// sendBatch sends a transaction, including its begin and end messages, and returns its first error.
-func sendBatch(ns netns.NsHandle, batch []mdnetlink.Message) error {
-	conn, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, &mdnetlink.Config{NetNS: int(ns)})
-	if err != nil {
-		return fmt.Errorf("open nftables: %w", err)
-	}
-	defer conn.Close() //nolint:errcheck // nothing is buffered
-	// Only the last change is acknowledged, so the first reply is an error or means success.
-	for i, m := range batch {
-		batch[i].Header = mdnetlink.Header{Type: m.Header.Type, Flags: m.Header.Flags &^ (mdnetlink.Acknowledge | mdnetlink.Echo)}
-	}
-	batch[len(batch)-2].Header.Flags |= mdnetlink.Acknowledge
-	if _, err := conn.SendMessages(batch); err != nil {
-		return err
-	}
-	_, err = conn.Receive()
-	return err
+	return session.Commit(append(batch, zones...))
 }

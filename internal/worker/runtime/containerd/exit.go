@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -91,6 +92,7 @@ func (e *Engine) exitLater(id string, x shim.Exit) {
 		return // being removed, or not ours
 	}
 	e.background(func(ctx context.Context) {
+		e.awaitDelivery(ctx, c, x)
 		select {
 		case e.exits <- struct{}{}:
 		case <-ctx.Done():
@@ -105,6 +107,33 @@ func (e *Engine) exitLater(id string, x shim.Exit) {
 			e.log.LogAttrs(ctx, slog.LevelError, "container exit was not recorded", slog.String("container_id", id), slog.Any("error", err))
 		}
 	})
+}
+
+// How long a container keeps its network after its exit, for data that its peers have not accepted yet. The exit is
+// reported only then, so this also delays its replacement.
+const (
+	deliveryAfterSuccess = time.Minute
+	deliveryAfterStop    = model.DefaultStopGrace
+	deliveryAfterFailure = time.Second
+)
+
+// awaitDelivery waits for the peers of a container that has just exited.
+func (e *Engine) awaitDelivery(ctx context.Context, c *record, x shim.Exit) {
+	s := e.view(c)
+	if !s.HasNet || !isRunning(s) || x.PID != s.Pid {
+		return
+	}
+	limit := deliveryAfterFailure
+	switch killed := x.Code == 128+uint32(unix.SIGKILL); {
+	case s.ManualStop && !killed:
+		limit = deliveryAfterStop
+	case x.Code == 0:
+		limit = deliveryAfterSuccess
+	}
+	e.stopHealth(c)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	e.cfg.Network.AwaitDelivery(ctx, c.id)
 }
 
 // finishRun cleans up after a container whose main process is gone. Its output is complete and its

@@ -52,6 +52,8 @@ func (p *places) Detach(_ context.Context, id string) error {
 	return nil
 }
 
+func (*places) AwaitDelivery(context.Context, string) {}
+
 func (p *places) Retain(_ context.Context, ids []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,6 +26,7 @@ func (a *asked) Attach(_ context.Context, req runtime.SandboxRequest) (runtime.S
 
 func (*asked) Detach(context.Context, string) error { return nil }
 
+func (*asked) AwaitDelivery(context.Context, string)  {}
 func (*asked) Retain(context.Context, []string) error { return nil }
 
 // recordsOnly is an engine with a database and a network, and without containerd.
