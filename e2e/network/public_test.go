@@ -122,6 +122,10 @@ func TestSitesEncryptInPlace(t *testing.T) {
 			"http://localhost/swarm/update?version=$(docker -H unix://%[1]s info --format '{{.Swarm.Cluster.Version.Index}}')"`,
 		s.Node(t, "m1").Socket)
 	s.WantProblem(t, "m1", time.Minute, "back", "ingress", "skep net encrypt")
+	if out, err := s.Skep(t, "m1", "net", "encrypt", "--off"); err != nil {
+		t.Fatal(harness.Unexpected(out, err))
+	}
+	s.WantProblem(t, "m1", time.Minute)
 
 	containers := s.Docker(t, "m1", "service", "ps", "-q", "api", "web")
 	s.underRequests(func() {

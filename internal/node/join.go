@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -13,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/platform/enroll"
@@ -89,6 +92,7 @@ func (s *membership) join(
 	ctx context.Context, done chan struct{}, saved address.Saved, token string, availability api.NodeSpec_Availability, stayUnreachable bool,
 ) error {
 	fail := func(err error) error {
+		s.cfg.Log.Warn("cannot join the swarm", slog.Any("error", err)) // the client may have stopped waiting
 		s.mu.Lock()
 		if s.done == done {
 			s.state, s.pending, s.cancel = swarm.LocalNodeStateInactive, address.Saved{}, nil
@@ -97,7 +101,9 @@ func (s *membership) join(
 		close(done)
 		return errors.Join(err, s.keys.Clear())
 	}
-	id, err := enroll.Join(ctx, s.cfg.machine(), saved.RemoteAddr, token, saved.DataPathAddr, availability)
+	methods := strings.Split(s.cfg.ability(netspec.EncryptionLabel), ",")
+	path := enroll.DataPath{Addr: saved.DataPathAddr, Encrypts: slices.Contains(methods, netspec.WireGuardVXLAN)}
+	id, err := enroll.Join(ctx, s.cfg.machine(), saved.RemoteAddr, token, path, availability)
 	if err != nil {
 		return fail(err)
 	}

@@ -250,7 +250,7 @@ func (r *managerRole) register(m *member) {
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
-		responses.Run, mover.Run, backups.Run, r.events.Run, status.MarkRegressions,
+		responses.Run, mover.Run, backups.Run, r.events.Run, status.MarkRegressions, encryption.Run,
 	}
 	if m.cfg.server != nil {
 		deployments := deployer.Deployer{

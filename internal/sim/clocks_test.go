@@ -199,7 +199,8 @@ func TestTokensByWrongClocks(t *testing.T) {
 			began := time.Now()
 			join := func() error {
 				host := w.net.Host(fmt.Sprintf("10.0.1.%d", round+1))
-				_, err := enroll.Join(context.Background(), wire.Machine{Network: host}, w.leader().ip+":2377", made.Token, "", api.NodeSpec_ACTIVE)
+				machine := wire.Machine{Network: host}
+				_, err := enroll.Join(context.Background(), machine, w.leader().ip+":2377", made.Token, enroll.DataPath{}, api.NodeSpec_ACTIVE)
 				return err
 			}
 			time.Sleep(life - 2*wrong - time.Minute)

@@ -204,7 +204,7 @@ func (o *renewalLab) join() {
 		o: o, creds: &wire.Credentials{Machine: wire.Machine{Network: o.net.Host(fmt.Sprintf("10.1.%d.%d", o.made/250, o.made%250))}},
 	}
 	token := o.state.View().Cluster().GetRootCa().GetJoinTokens().GetWorker()
-	id, err := enroll.Join(o.t.Context(), r.creds.Machine, officeAddr, token, "", api.NodeSpec_ACTIVE)
+	id, err := enroll.Join(o.t.Context(), r.creds.Machine, officeAddr, token, enroll.DataPath{}, api.NodeSpec_ACTIVE)
 	if err != nil {
 		o.t.Fatalf("join: %v", err)
 	}

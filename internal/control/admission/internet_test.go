@@ -34,7 +34,8 @@ func TestInternetLabelNeedsWireGuard(t *testing.T) {
 		return err
 	}
 	fixture.WantStatus(t, label(), codes.FailedPrecondition,
-		"a swarm that spans the Internet needs WireGuard on every overlay network: first recreate clear, esp with …")
+		"a swarm that spans the Internet needs WireGuard on every overlay network: first encrypt clear with `skep net encrypt`, "+
+			"and recreate esp with …")
 	for _, id := range []string{"clear", netspec.ESP} {
 		_, err := o.RemoveNetwork(t.Context(), &api.RemoveNetworkRequest{NetworkId: id})
 		fixture.WantStatus(t, err, codes.OK, "")

@@ -156,8 +156,8 @@ func (s *Server) join(
 		if err := checkManager(role, caller); err != nil {
 			return err
 		}
-		if !caller.Skep {
-			if err := encryptall.CheckEngine(tx.Snapshot(), caller.IP()); err != nil {
+		if !wire.IsPreparedJoin(ctx) {
+			if err := encryptall.CheckUnprepared(tx.Snapshot(), caller.IP()); err != nil {
 				return err
 			}
 		}

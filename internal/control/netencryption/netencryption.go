@@ -59,6 +59,21 @@ type Server struct {
 // New returns a Server.
 func New(cfg Config) *Server { return &Server{cfg: cfg, turn: semaphore.NewWeighted(1)} }
 
+// Run reverts an attempt that the previous leader has not finished.
+func (s *Server) Run(ctx context.Context) error {
+	if s.turn.Acquire(ctx, 1) != nil {
+		return nil //nolint:nilerr // the term has ended
+	}
+	defer s.turn.Release(1)
+	if !encryptall.Pending(s.cfg.State.View()) {
+		return nil
+	}
+	if _, err := s.cfg.State.Update(ctx, encryptall.Revert); err != nil {
+		s.cfg.Log.Warn("cannot end the test of encrypted paths", slog.Any("error", err))
+	}
+	return nil
+}
+
 // EncryptNetworks implements skepv1.EncryptionServer.
 func (s *Server) EncryptNetworks(ctx context.Context, _ *skepv1.EncryptNetworksRequest) (*skepv1.EncryptNetworksResponse, error) {
 	if err := s.turn.Acquire(ctx, 1); err != nil {
@@ -86,11 +101,10 @@ func (s *Server) encrypt(ctx context.Context) ([]string, error) {
 		return nil, errors.Join(err, reverted)
 	}
 	s.cfg.Log.Info("encrypted all overlay networks", slog.Int("changed", len(names)))
-	faults, err := s.awaitPaths(ctx, state.Index())
-	if err == nil && len(faults) > 0 {
-		err = model.Errorf(model.Unavailable, "the networks are encrypted, but %s; see `skep net check`", strings.Join(faults, "; "))
+	if err := s.awaitPaths(ctx, state.Index()); err != nil {
+		return nil, model.Errorf(model.Precondition, "the networks are encrypted, but their check has failed; see `skep net check`: %v", err)
 	}
-	return names, err
+	return names, nil
 }
 
 func (s *Server) testAndCommit(ctx context.Context) (names []string, committed *store.Snapshot, err error) {
@@ -102,14 +116,8 @@ func (s *Server) testAndCommit(ctx context.Context) (names []string, committed *
 	if err != nil {
 		return nil, nil, err
 	}
-	faults, err := s.awaitPaths(ctx, state.Index())
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(faults) > 0 {
-		return nil, nil, model.Errorf(model.Precondition, "the encrypted paths do not work, so nothing was changed:\n  %s\n"+
-			"Each network needs a UDP port of the range %s, so allow the whole range between the nodes",
-			strings.Join(faults, "\n  "), netspec.WireGuardPorts())
+	if err := s.awaitPaths(ctx, state.Index()); err != nil {
+		return nil, nil, model.Errorf(model.Precondition, "the encrypted paths do not work, so nothing was changed: %v", err)
 	}
 	committed, err = s.cfg.State.Update(ctx, func(tx *store.Tx) (err error) {
 		names, err = encryptall.Commit(tx, prepared)
@@ -119,35 +127,36 @@ func (s *Server) testAndCommit(ctx context.Context) (names []string, committed *
 }
 
 // awaitPaths checks the nodes until they have programmed a raft index and their paths work, or probeTime has passed.
-// It returns the faults of the last check.
-func (s *Server) awaitPaths(ctx context.Context, index uint64) ([]string, error) {
+func (s *Server) awaitPaths(ctx context.Context, index uint64) error {
 	for end := time.Now().Add(probeTime); ; {
 		report, err := s.cfg.CheckNetworks(ctx, index)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		faults := faultsIn(report)
-		if len(faults) == 0 || time.Now().After(end) {
-			return faults, nil
+		for _, n := range report.GetNodes() {
+			if n.GetError() != "" { // it starts no containers in that network meanwhile, so do not wait
+				return fmt.Errorf("node %s: %s", n.GetNodeName(), n.GetError())
+			}
+		}
+		err = pathError(report)
+		if err == nil || time.Now().After(end) {
+			return err
 		}
 		if err := backoff.Sleep(ctx, probePause); err != nil {
-			return nil, err
+			return err
 		}
 	}
 }
 
-// maxFaults limits the faults in an error, because one closed firewall blocks a path for each network and node.
+// maxFaults limits the paths in an error, because one closed firewall blocks a path for each network and node.
 const maxFaults = 5
 
-// faultsIn returns what a check has found against encryption in place.
-func faultsIn(report *skepv1.CheckNetworksResponse) []string {
+// pathError describes the encrypted paths that a check has found broken, or could not test.
+func pathError(report *skepv1.CheckNetworksResponse) error {
 	var faults []string
 	for _, n := range report.GetNodes() {
 		if n.GetMissing() {
-			faults = append(faults, "node "+n.GetNodeName()+" does not respond")
-		}
-		if n.GetError() != "" {
-			faults = append(faults, "node "+n.GetNodeName()+": "+n.GetError())
+			return fmt.Errorf("node %s does not respond", n.GetNodeName())
 		}
 		for _, path := range n.GetPaths() {
 			if path.GetEncryption() == netspec.WireGuardVXLAN {
@@ -155,10 +164,14 @@ func faultsIn(report *skepv1.CheckNetworksResponse) []string {
 			}
 		}
 	}
+	if len(faults) == 0 {
+		return nil
+	}
 	slices.Sort(faults)
 	faults = slices.Compact(faults) // both ends report a path
 	if len(faults) > maxFaults {
 		faults = append(faults[:maxFaults], fmt.Sprintf("and %d more", len(faults)-maxFaults))
 	}
-	return faults
+	return fmt.Errorf("each network needs one of the UDP ports %s, so allow that whole range between the nodes\n  %s",
+		netspec.WireGuardPorts(), strings.Join(faults, "\n  "))
 }

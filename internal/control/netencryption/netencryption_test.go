@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/encryptall"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/pathtest"
@@ -125,7 +126,7 @@ func TestEncryptNetworks(t *testing.T) {
 
 func TestFailedCheckChangesNothing(t *testing.T) {
 	for text, found := range map[string]*skepv1.NodeNetworks{
-		"no packet passes":   {Paths: []*skepv1.PathFault{{Encryption: netspec.WireGuardVXLAN, Text: "no packet passes"}}},
+		"21820-22819":        {Paths: []*skepv1.PathFault{{Encryption: netspec.WireGuardVXLAN, Text: "no packet passes"}}},
 		"w1 does not":        {NodeName: "w1", Missing: true},
 		"w1: port is in use": {NodeName: "w1", Error: "port is in use"},
 	} {
@@ -133,7 +134,7 @@ func TestFailedCheckChangesNothing(t *testing.T) {
 			r := newRig(t, node("1", "203.0.113.1"), node("2", "203.0.113.2"))
 			r.check = func() *skepv1.NodeNetworks { return found }
 			_, err := r.EncryptNetworks(t.Context(), new(skepv1.EncryptNetworksRequest))
-			wantError(t, err, text, "nothing was changed", "21820-22819")
+			wantError(t, err, text, "nothing was changed")
 			r.want(false)
 		})
 	}
@@ -145,6 +146,18 @@ func TestInterruptedCheckChangesNothing(t *testing.T) {
 	r.check = func() *skepv1.NodeNetworks { interrupt(); return nil }
 	_, err := r.EncryptNetworks(ctx, new(skepv1.EncryptNetworksRequest))
 	wantError(t, err, "canceled")
+	r.want(false)
+}
+
+func TestNextLeaderReverts(t *testing.T) {
+	r := newRig(t, node("1", "203.0.113.1"))
+	_, err := r.state.Update(t.Context(), func(tx *store.Tx) error {
+		_, err := encryptall.Prepare(tx)
+		return err
+	})
+	if err := errors.Join(err, r.Run(t.Context())); err != nil {
+		t.Fatal(err)
+	}
 	r.want(false)
 }
 

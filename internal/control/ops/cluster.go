@@ -91,6 +91,7 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		updated = model.Clone(old)
 		updated.Meta = withVersion(old.GetMeta(), req.GetClusterVersion())
 		updated.Spec = model.Clone(req.GetSpec())
+		keepEncryption(updated.GetSpec(), old.GetSpec())
 		if err := adoptRoot(updated, old, root); err != nil {
 			return err
 		}
@@ -111,6 +112,13 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	return &api.UpdateClusterResponse{Cluster: redactCluster(updated)}, nil
+}
+
+// keepEncryption keeps the setting that Skep itself has stored if a client omits it, as those do that send no labels.
+func keepEncryption(spec, old *api.ClusterSpec) {
+	if netspec.EncryptSetting(old) == netspec.WireGuard && netspec.EncryptSetting(spec) == "" {
+		netspec.SetEncryptSetting(spec, netspec.WireGuard)
+	}
 }
 
 // rotateLabel returns the label whose change asks for new keys of encrypted networks.

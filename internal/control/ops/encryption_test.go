@@ -99,3 +99,17 @@ func TestKeysOfEncryptedNetworksRotate(t *testing.T) {
 	rotate()
 	want("all is done", 0)
 }
+
+func TestUpdateWithoutLabelsKeepsEncryption(t *testing.T) {
+	cluster := fixture.Cluster()
+	netspec.SetEncryptSetting(cluster.GetSpec(), netspec.WireGuard)
+	o, state := fixture.NewOps(t, nil, cluster)
+	spec := fixture.Cluster().GetSpec()
+	spec.CaConfig.SigningCaKey = nil
+	_, err := o.UpdateCluster(t.Context(), &api.UpdateClusterRequest{
+		ClusterId: cluster.GetId(), ClusterVersion: fixture.Version(t, state, model.Clusters, cluster.GetId()), Spec: spec,
+	})
+	if got := netspec.EncryptSetting(state.View().Cluster().GetSpec()); err != nil || got != netspec.WireGuard {
+		t.Errorf("the setting is %q: %v", got, err)
+	}
+}

@@ -176,6 +176,9 @@ func validateNetworkOptions(name string, options map[string]string) error {
 		}
 		return model.Invalidf("network %s: %s=%s is neither %s", name, netspec.EncryptionOption, how, strings.Join(names, " nor "))
 	}
+	if _, encrypted := options[netspec.EncryptedOption]; !encrypted && options[netspec.EncryptionOption] == netspec.WireGuardVXLAN {
+		return model.Invalidf("network %s: %s=%s needs --opt %s", name, netspec.EncryptionOption, netspec.WireGuardVXLAN, netspec.EncryptedOption)
+	}
 	if text, on := options[netspec.EncryptionPortOption]; on {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port < minPort {
 			return model.Invalidf("network %s: %s=%s is not a port from %d to 65535", name, netspec.EncryptionPortOption, text, minPort)

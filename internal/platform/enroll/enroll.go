@@ -31,10 +31,10 @@ const (
 	retryAfter  = 2 * time.Second
 )
 
-// Join obtains a node identity from the swarm using a join token; addr is a manager's host:port, and dataAddr
-// the node's data path address if one is set. Error messages match Docker's.
+// Join obtains a node identity from the swarm using a join token; addr is a manager's host:port. Error messages
+// match Docker's.
 func Join(
-	ctx context.Context, machine wire.Machine, addr, token, dataAddr string, availability api.NodeSpec_Availability,
+	ctx context.Context, machine wire.Machine, addr, token string, path DataPath, availability api.NodeSpec_Availability,
 ) (keystore.Identity, error) {
 	parsed, err := pki.ParseToken(token)
 	if token != "" && err != nil {
@@ -61,10 +61,10 @@ func Join(
 	}
 	defer conn.Close() //nolint:errcheck // nothing is lost
 	attempt := func() (crypto.Signer, []byte, error) {
-		if err := prepare(ctx, conn, token, dataAddr); err != nil {
+		if err := prepare(ctx, conn, token, path); err != nil {
 			return nil, nil, err
 		}
-		return request(ctx, conn, creds, &api.IssueNodeCertificateRequest{Token: token, Availability: availability}, "")
+		return request(wire.AsPreparedJoin(ctx), conn, creds, &api.IssueNodeCertificateRequest{Token: token, Availability: availability}, "")
 	}
 	for left := attempts; ; left-- {
 		key, chain, err := attempt()

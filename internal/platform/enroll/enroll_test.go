@@ -174,7 +174,7 @@ func material(t *testing.T, root *pki.Root, id, role string) *wire.Material {
 }
 
 func (a *authority) join(token string) (keystore.Identity, error) {
-	return Join(a.t.Context(), wire.Machine{Network: a.net.Host("10.0.0.2")}, addr, token, "", api.NodeSpec_ACTIVE)
+	return Join(a.t.Context(), wire.Machine{Network: a.net.Host("10.0.0.2")}, addr, token, DataPath{}, api.NodeSpec_ACTIVE)
 }
 
 func TestJoin(t *testing.T) {
@@ -197,7 +197,7 @@ func TestJoin(t *testing.T) {
 		a.delay = 12 * time.Second // longer than one call waits
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if _, err := Join(ctx, wire.Machine{Network: a.net.Host("10.0.0.2")}, addr, a.token, "", 0); err == nil || ctx.Err() == nil {
+		if _, err := Join(ctx, wire.Machine{Network: a.net.Host("10.0.0.2")}, addr, a.token, DataPath{}, 0); err == nil || ctx.Err() == nil {
 			t.Errorf("join while nothing is issued ended with %v", err)
 		}
 	})
@@ -231,7 +231,7 @@ func TestJoinRefused(t *testing.T) {
 			}
 		}
 		if _, err := Join(t.Context(), wire.Machine{Network: a.net.Host("10.0.0.2")}, "10.0.0.3:2377",
-			a.token, "", 0); status.Code(err) != codes.Unavailable {
+			a.token, DataPath{}, 0); status.Code(err) != codes.Unavailable {
 			t.Errorf("join an address without a listener: %v", err)
 		}
 	})

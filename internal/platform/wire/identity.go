@@ -28,6 +28,8 @@ const (
 	// keySkep marks every unary call from a Skep node. It grants no access to secrets: managers use it to reject early
 	// what another engine cannot do.
 	keySkep = "skep-node"
+	// keyPrepared marks the certificate request of a node that has called Encryption.PrepareJoin.
+	keyPrepared = "skep-prepared"
 )
 
 // markSkep marks this node's own calls as coming from Skep. Forwarded calls keep the original caller's metadata.
@@ -42,6 +44,16 @@ func markSkep(
 
 func claimsSkep(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, keySkep)) > 0
+}
+
+// AsPreparedJoin returns a context for the certificate request that follows Encryption.PrepareJoin.
+func AsPreparedJoin(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, keyPrepared, "true")
+}
+
+// IsPreparedJoin reports whether the caller has used AsPreparedJoin.
+func IsPreparedJoin(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, keyPrepared)) > 0
 }
 
 // Identity identifies the caller of an RPC. The zero value is a caller without a certificate.

@@ -301,6 +301,9 @@ func checkProtection(have *api.Network, want *api.NetworkSpec) error {
 // sameNetwork reports whether a network matches the settings that a file specifies.
 func sameNetwork(have, want *api.NetworkSpec) bool {
 	for key, value := range want.GetDriverConfig().GetOptions() {
+		if key == netspec.EncryptedOption { // checkProtection compares it, and its value has no meaning
+			continue
+		}
 		if had, ok := have.GetDriverConfig().GetOptions()[key]; !ok || had != value {
 			return false
 		}

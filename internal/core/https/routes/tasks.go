@@ -34,8 +34,9 @@ func choose(networks []*api.Network) *api.Network {
 		return 0
 	}
 	return slices.MinFunc(networks, func(a, b *api.Network) int {
-		return cmp.Or(last(!netspec.Encrypted(a))-last(!netspec.Encrypted(b)), last(netspec.Shared(a))-last(netspec.Shared(b)),
-			cmp.Compare(a.GetId(), b.GetId()))
+		// Encryption in place must not change the choice: the routers would not be in the other network yet.
+		return cmp.Or(last(!netspec.CreatedEncrypted(a))-last(!netspec.CreatedEncrypted(b)),
+			last(netspec.Shared(a))-last(netspec.Shared(b)), cmp.Compare(a.GetId(), b.GetId()))
 	})
 }
 

@@ -36,8 +36,8 @@ func checkNodes(s *store.Snapshot) error {
 		case n.GetStatus().GetState() != api.NodeStatus_READY:
 			return model.Errorf(model.Precondition, "node %s is not ready, so its paths cannot be tested: start it, or run `skep nodes rm %[1]s`", name)
 		case !netspec.CanEncrypt(n, netspec.WireGuardVXLAN):
-			return model.Errorf(model.Precondition, "node %s cannot encrypt running networks: it needs Skep 1.3 or later, "+
-				"WireGuard or /dev/net/tun, and a kernel that is not started with ipv6.disable=1. %s", name, OptOut)
+			return model.Errorf(model.Precondition, "node %s cannot encrypt running networks: it needs Skep 1.3 or later, %s. %s",
+				name, HostNeeds, OptOut)
 		}
 	}
 	return nil
@@ -72,7 +72,7 @@ func Prepare(tx *store.Tx) (prepared []string, err error) {
 		}
 		prepared = append(prepared, n.GetId())
 		if netspec.EncryptionPending(n) {
-			continue // an earlier attempt has lost its leader
+			continue // an earlier attempt of this request has prepared it
 		}
 		if len(free) == 0 {
 			return nil, model.Errorf(model.Exhausted, "network %s: no UDP port is left in the range %s: remove unused networks",
@@ -120,14 +120,16 @@ func Commit(tx *store.Tx, tested []string) (names []string, err error) {
 		names = append(names, model.NameOf(n))
 	}
 	cluster := model.Clone(tx.Snapshot().Cluster())
-	if netspec.EncryptsAll(cluster.GetSpec()) {
-		return names, nil
+	if len(names) == 0 && netspec.EncryptsAll(cluster.GetSpec()) {
+		return nil, nil
 	}
-	if cluster.Spec.Annotations.Labels == nil {
-		cluster.Spec.Annotations.Labels = map[string]string{}
-	}
-	cluster.Spec.Annotations.Labels[netspec.EncryptLabel] = netspec.WireGuard
+	netspec.SetEncryptSetting(cluster.GetSpec(), netspec.WireGuard)
 	return names, tx.Update(cluster)
+}
+
+// Pending reports whether Prepare has been neither committed nor reverted.
+func Pending(s *store.Snapshot) bool {
+	return slices.ContainsFunc(unencrypted(s), netspec.EncryptionPending)
 }
 
 // Revert undoes Prepare.

@@ -12,8 +12,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// OptOut is the advice for a swarm that is meant to send its traffic unencrypted.
-const OptOut = "To allow unencrypted traffic instead, repeat the `skep up` command of a manager with --encrypt-all=false"
+const (
+	// OptOut is the advice for a swarm that is meant to send its traffic unencrypted.
+	OptOut = "To allow unencrypted traffic instead, run `skep net encrypt --off` on a manager, or create the swarm with " +
+		"`skep up --encrypt-all=false`"
+	// HostNeeds is what a host needs for networks that are encrypted in place.
+	HostNeeds = "WireGuard or /dev/net/tun, and a kernel that is not started with ipv6.disable=1"
+)
 
 // members returns the nodes that have had a session, by name.
 func members(s *store.Snapshot) []*api.Node {
@@ -63,14 +68,16 @@ const (
 
 // BeforeJoin returns what has to happen before a node with a data path address joins, or why it may not.
 func BeforeJoin(s *store.Snapshot, addr netip.Addr) (JoinStep, error) {
-	nodes, settings := members(s), s.Cluster().GetSpec()
+	nodes := slices.DeleteFunc(members(s), func(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN })
+	settings := s.Cluster().GetSpec()
+	allEncrypted := netspec.EncryptsAll(settings) && len(unencrypted(s)) == 0
 	switch {
-	case netspec.Internet(settings) || !crossesTo(nodes, addr):
+	case netspec.EncryptSetting(settings) == netspec.EncryptNone || netspec.Internet(settings) || !crossesTo(nodes, addr):
 		return Nothing, nil
-	case netspec.EncryptSetting(settings) == netspec.WireGuard:
+	case allEncrypted && netspec.ChoosesWireGuard(settings):
 		return TestPath, nil
-	case netspec.EncryptSetting(settings) != "":
-		return Nothing, nil // an admin has decided
+	case allEncrypted: // its networks may use ESP
+		return Nothing, nil
 	case len(nodes) == 1:
 		return TestAndEncrypt, nil
 	case crossAmong(nodes):
@@ -80,16 +87,18 @@ func BeforeJoin(s *store.Snapshot, addr netip.Addr) (JoinStep, error) {
 		"run `skep net encrypt` on a manager, and join again. %s", addr, OptOut)
 }
 
-// CheckEngine returns why a Docker Engine at an address may not join.
-func CheckEngine(s *store.Snapshot, addr netip.Addr) error {
+// CheckUnprepared returns why a node at an address may not join if it skips the steps of BeforeJoin, as Docker Engines
+// and earlier versions of Skep do.
+func CheckUnprepared(s *store.Snapshot, addr netip.Addr) error {
+	const who = "a Docker Engine, or Skep before 1.3,"
 	step, err := BeforeJoin(s, addr)
 	switch {
 	case step == TestPath:
-		return model.Errorf(model.Precondition, "this swarm encrypts its overlay networks, which a Docker Engine cannot use: "+
-			"join with Skep. %s; only networks that are created afterwards are then open to the Engine", OptOut)
+		return model.Errorf(model.Precondition, "this swarm encrypts its overlay networks, and %s cannot use them: "+
+			"join with the current Skep. %s. The node can then use the networks that are created afterwards", who, OptOut)
 	case step == TestAndEncrypt || err != nil:
 		return model.Errorf(model.Precondition, "the overlay traffic of this node (%s) would cross a public address, "+
-			"and a Docker Engine cannot encrypt it: join with Skep. %s", addr, OptOut)
+			"and %s cannot encrypt it: join with the current Skep. %s", addr, who, OptOut)
 	}
 	return nil
 }

@@ -24,6 +24,11 @@ func swarmAt(t *testing.T, setting string, addrs ...string) *store.Snapshot {
 	cluster := fixture.Cluster()
 	cluster.Spec.Annotations.Labels = map[string]string{netspec.EncryptLabel: setting}
 	ingress, back, alone := fixture.Overlay("n1", "ingress"), fixture.Overlay("n2", "back"), fixture.Overlay("n3", "alone")
+	if setting == netspec.WireGuard || setting == netspec.EncryptAll {
+		for _, n := range []*api.Network{ingress, back, alone} {
+			netspec.Encrypt(n.GetSpec())
+		}
+	}
 	objects := []model.Object{cluster, ingress, back, alone}
 	for i, addr := range addrs {
 		id := strconv.Itoa(i + 1)
@@ -65,10 +70,22 @@ func TestBeforeJoin(t *testing.T) {
 		if step != c.want || (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "skep net encrypt") {
 			t.Errorf("%s: step %d, want %d: %v", name, step, c.want, err)
 		}
-		err = encryptall.CheckEngine(s, addr)
+		err = encryptall.CheckUnprepared(s, addr)
 		if (err != nil) != c.refusesEngine || err != nil && !strings.Contains(err.Error(), "--encrypt-all=false") {
 			t.Errorf("%s, a Docker Engine: %v", name, err)
 		}
+	}
+}
+
+// Neither a node that is down nor a label above unencrypted networks lets a node join unencrypted.
+func TestBeforeJoinLooksAtTraffic(t *testing.T) {
+	cluster := fixture.Cluster()
+	netspec.SetEncryptSetting(cluster.GetSpec(), netspec.EncryptAll)
+	first, lost := fixture.Node("1", api.NodeRole_MANAGER, api.NodeStatus_READY), fixture.Node("2", api.NodeRole_WORKER, api.NodeStatus_DOWN)
+	first.Status.Addr, lost.Status.Addr = public1, private1
+	s := fixture.NewState(t, cluster, first, lost, fixture.Overlay("n1", "ingress")).View()
+	if step, err := encryptall.BeforeJoin(s, netip.MustParseAddr(public2)); step != encryptall.TestAndEncrypt {
+		t.Errorf("step %d: %v", step, err)
 	}
 }
 

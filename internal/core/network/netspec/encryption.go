@@ -110,6 +110,17 @@ func EncryptsAll(c *api.ClusterSpec) bool {
 // EncryptSetting returns the value of a swarm's EncryptLabel.
 func EncryptSetting(c *api.ClusterSpec) string { return c.GetAnnotations().GetLabels()[EncryptLabel] }
 
+// SetEncryptSetting sets a swarm's EncryptLabel.
+func SetEncryptSetting(c *api.ClusterSpec, value string) {
+	if c.GetAnnotations() == nil {
+		c.Annotations = new(api.Annotations)
+	}
+	if c.GetAnnotations().GetLabels() == nil {
+		c.Annotations.Labels = map[string]string{}
+	}
+	c.Annotations.Labels[EncryptLabel] = value
+}
+
 // ChoosesWireGuard reports whether new overlays get WireGuard even if all nodes support ESP, which NAT and many clouds
 // drop.
 func ChoosesWireGuard(c *api.ClusterSpec) bool { return EncryptSetting(c) == WireGuard || Internet(c) }
@@ -135,9 +146,14 @@ func Encrypt(spec *api.NetworkSpec) {
 
 // Encrypted reports whether a network was created with encryption, or has been encrypted since.
 func Encrypted(n *api.Network) bool {
+	_, since := n.GetDriverState().GetOptions()[EncryptedOption]
+	return CreatedEncrypted(n) || since
+}
+
+// CreatedEncrypted reports whether a network was created with encryption. That never changes.
+func CreatedEncrypted(n *api.Network) bool {
 	_, on := n.GetSpec().GetDriverConfig().GetOptions()[EncryptedOption]
-	_, chosen := n.GetDriverState().GetOptions()[EncryptedOption]
-	return on || chosen
+	return on
 }
 
 // EncryptionPending reports whether an unencrypted network has been given a method and a port, so that nodes can test them.

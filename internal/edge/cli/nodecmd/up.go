@@ -90,8 +90,9 @@ Without --advertise-addr, a new swarm uses this host's private network, or else 
 default route; with --internet, it prefers the default route. A node that joins uses the address from which
 it reaches the manager.
 
-When a second node joins and one of the two has a public address, the swarm tests the path and then encrypts all
-overlay networks with WireGuard. No task restarts. --encrypt-all=false on the first node prevents that.
+When a second node joins and one of the two has a public address, the swarm tests the path and then
+encrypts all overlay networks with WireGuard, without restarting any task. --encrypt-all=false on the first
+node prevents that.
 
 The command changes this host's firewall only with --open-firewall. A manager whose own firewall
 blocks TCP port 2377 joins as a worker, and becomes a manager after skep net allow.`,
@@ -216,7 +217,7 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 			return err
 		}
 	}
-	if err := applyEncryptAll(ctx, a, c, o.encrypt); err != nil {
+	if err := applyEncryptAll(ctx, c, o.encrypt); err != nil {
 		return err
 	}
 	if o.internet {
