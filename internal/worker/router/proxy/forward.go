@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -49,10 +50,7 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	out := &x.out
 	*out, x.url = *r, url.URL{Scheme: s.Protocol.scheme(), Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
 	out.RequestURI, out.Close, out.Body, out.URL = "", false, nil, &x.url
-	if x.route.auth != nil {
-		x.route.auth.setIdentity(out, x.granted)
-	}
-	x.table.hideSessions(out.Header, s)
+	x.setCredentials(out)
 	if s.Strip {
 		setPath(out.URL, cmp.Or(rest, "/"))
 	} else {
@@ -64,6 +62,14 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 		out.Body = x.upload
 	}
 	return out
+}
+
+// setCredentials sets the identity that a check has granted, and removes the sessions that the task must not see.
+func (x *exchange) setCredentials(out *http.Request) {
+	if x.route.auth != nil {
+		x.route.auth.setIdentity(out, x.granted)
+	}
+	x.table.hideSessions(out.Header, x.route.service)
 }
 
 // readShortBody reads a body that can share a packet with its headers, which the transport otherwise sends ahead. A task
@@ -88,6 +94,9 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 			t.finish(start, x.status)
 		}
 	}()
+	if x.shortBody != nil {
+		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
+	}
 	if upgrade {
 		return x.upgrade(t, out)
 	}
@@ -124,7 +133,7 @@ func (x *exchange) statusOf(err error) int {
 		return statusClientGone
 	case x.upload != nil && x.upload.broken.Load():
 		return http.StatusBadRequest
-	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld) || errors.Is(err, errTooManyRequests) || errors.Is(err, errGuardAdded):
+	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld) || errors.Is(err, errTooManyRequests) || errors.Is(err, errRouteChanged):
 		return http.StatusServiceUnavailable
 	case !unsent && isNetError && netError.Timeout():
 		return http.StatusGatewayTimeout

@@ -66,6 +66,7 @@ func (x *exchange) checkAuth() bool {
 			return false
 		}
 	}
+	x.grantedAt = time.Now()
 	return true
 }
 

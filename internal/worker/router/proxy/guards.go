@@ -8,16 +8,33 @@ import (
 // admit applies the client's limit and the route's guards. rest is the path after the route's prefix. If it returns
 // false, it has responded.
 func (x *exchange) admit(clientRequests int64, rest string) bool {
-	s := x.route.service
-	switch {
-	case !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests):
+	if !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests) {
 		x.refuse(http.StatusTooManyRequests, "the client has too many requests in flight")
 		return false
-	case len(s.Allow) > 0 && !contains(s.Allow, x.client) && x.below(x.route.allowPaths, rest):
+	}
+	if !x.checkAddress(rest) {
+		return false
+	}
+	if x.route.buckets != nil && x.below(x.route.ratePaths, rest) && !x.withinRate() {
+		return false
+	}
+	x.credentials = credentials{x.r.Header["Authorization"], x.r.Header["Cookie"]}
+	return x.checkIdentity(rest)
+}
+
+// checkAddress applies the route's allow-list. If it returns false, it has responded.
+func (x *exchange) checkAddress(rest string) bool {
+	if allow := x.route.service.Allow; len(allow) > 0 && !contains(allow, x.client) && x.below(x.route.allowPaths, rest) {
 		x.refuse(http.StatusForbidden, "the client's address is not allowed")
 		return false
-	case x.route.buckets != nil && x.below(x.route.ratePaths, rest) && !x.withinRate():
-		return false
+	}
+	return true
+}
+
+// checkIdentity applies the route's passwords or its forward authentication. If it returns false, it has responded.
+func (x *exchange) checkIdentity(rest string) bool {
+	s := x.route.service
+	switch {
 	case x.route.auth != nil:
 		return !x.below(x.route.auth.paths, rest) || x.checkAuth()
 	case !s.Authenticate:

@@ -84,6 +84,14 @@ func (x *exchange) removeForgeable() {
 	}
 }
 
+// removeOriginalRequest removes what a trusted proxy has said about the request's target, so that a task serves
+// the request that an authentication server has checked.
+func removeOriginalRequest(h http.Header) {
+	for _, name := range [...]string{"X-Forwarded-Host", "X-Forwarded-Uri", "X-Forwarded-Method", "Forwarded"} {
+		delete(h, name)
+	}
+}
+
 // rewriteHeaders turns the request's headers into those for a task.
 func (x *exchange) rewriteHeaders() {
 	h := x.r.Header
@@ -91,10 +99,8 @@ func (x *exchange) rewriteHeaders() {
 	removeHopHeaders(h)
 	delete(h, "Proxy") // CGI would expose it as HTTP_PROXY
 	x.removeForgeable()
-	if x.route.auth != nil { // the task must serve the request that was checked, whatever a trusted proxy has passed on
-		for _, name := range [...]string{"X-Forwarded-Host", "X-Forwarded-Uri", "X-Forwarded-Method", "Forwarded"} {
-			delete(h, name)
-		}
+	if x.route.auth != nil {
+		removeOriginalRequest(h)
 	}
 	values := make([]string, 0, 8) // one allocation for all values
 	set := func(name, value string) {

@@ -1,11 +1,16 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
 )
 
 // portConfig is a configuration of the route shop.test: its own port, and the one that its task has for it.
@@ -83,32 +88,70 @@ func TestRequestDoesNotWaitForTheClosedPortOfARemovedRoute(t *testing.T) {
 		r.route("web", Service{Tasks: []Task{silent}}, "shop.test", "shop.test/api")
 		start, response := time.Now(), async(func() result { return get(c, "https://shop.test/api") })
 		r.route("web", Service{Tasks: []Task{silent}}, "shop.test")
-		wantStatus(t, "the request", <-response, http.StatusBadGateway)
-		wantElapsed(t, "the request", start, 2*connectTimeout)
+		wantStatus(t, "the request", <-response, http.StatusServiceUnavailable)
+		wantElapsed(t, "the request", start, connectTimeout)
 	})
 }
 
-func TestWaitingRequestDoesNotBypassANewGuard(t *testing.T) {
-	allowed, auth := ranges(visitor+"/32"), &ForwardAuth{Host: "login.test", Headers: []string{"Remote-User"}}
+func TestWaitingRequestPassesTheCurrentGuards(t *testing.T) {
+	allowed, others := Service{Allow: ranges(visitor + "/32")}, Service{Allow: ranges("192.0.2.0/24")}
+	users := func(password string) Service {
+		hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+		must(t, err)
+		return Service{Authenticate: true, HidePassword: true, Users: map[string]string{"bee": string(hash)}}
+	}
+	signIn := func(path string) Service {
+		return Service{Auth: &ForwardAuth{Host: "login.test", Path: path, Headers: []string{"Remote-User"}}}
+	}
 	for name, c := range map[string]struct {
 		before, after Service
+		route         string
+		signsOut      bool
 		want          int
+		user          string
 	}{
-		"allow-list":             {after: Service{Allow: ranges("192.0.2.0/24")}, want: http.StatusServiceUnavailable},
-		"password":               {after: Service{Authenticate: true}, want: http.StatusServiceUnavailable},
-		"forward authentication": {after: Service{Auth: auth}, want: http.StatusServiceUnavailable},
-		"the same guard":         {before: Service{Allow: allowed}, after: Service{Allow: allowed}, want: http.StatusOK},
-		"a removed guard":        {before: Service{Allow: allowed}, want: http.StatusOK},
+		"a new allow-list":      {after: others, want: http.StatusForbidden},
+		"another allow-list":    {before: allowed, after: others, want: http.StatusForbidden},
+		"a list that allows it": {after: allowed, want: http.StatusOK, user: "forged"},
+		"a removed guard":       {before: allowed, want: http.StatusOK, user: "forged"},
+		"a new password":        {after: users("wax"), want: http.StatusUnauthorized},
+		"another password":      {before: users("honey"), after: users("wax"), want: http.StatusUnauthorized},
+		"another hash":          {before: users("honey"), after: users("honey"), want: http.StatusOK, user: "forged"},
+		"a new sign-in":         {after: signIn("/users"), want: http.StatusOK, user: "bee"},
+		"the same sign-in":      {before: signIn("/users"), after: signIn("/users"), want: http.StatusOK, user: "bee"},
+		"a stricter sign-in":    {before: signIn("/users"), after: signIn("/admins"), want: http.StatusUnauthorized},
+		"an ended session":      {before: signIn("/users"), after: signIn("/users"), signsOut: true, want: http.StatusUnauthorized},
+		"a removed route":       {route: "other.test", want: http.StatusServiceUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
+				var signedOut atomic.Bool
+				login := r.task("login", 2, func(w http.ResponseWriter, q *http.Request) {
+					w.Header().Set("Remote-User", "bee")
+					if q.URL.Path != "/users" || q.Header.Get("Cookie") != "session=1" || signedOut.Load() {
+						w.WriteHeader(http.StatusUnauthorized)
+					}
+				})
+				r.route("login", Service{AuthServer: true, SessionCookies: []string{"session"}, Tasks: []Task{login}}, "login.test")
 				r.route("web", c.before, "shop.test")
-				response := async(func() result { return get(r.client(visitor, 2), "https://shop.test/", "Remote-User", "admin") })
+				response := async(func() result {
+					return get(r.client(visitor, 2), "https://bee:honey@shop.test/", "Remote-User", "forged", "Cookie", "session=1")
+				})
+				time.Sleep(2 * grantLifetime)
+				signedOut.Store(c.signsOut)
 				c.after.Tasks = []Task{r.task("web", 1, echo)}
-				r.route("web", c.after, "shop.test")
-				wantStatus(t, "the held request", <-response, c.want)
-				if stats := r.Tasks(); stats[0].InFlight != 0 {
-					t.Errorf("the task stays busy: %+v", stats)
+				r.route("web", c.after, cmp.Or(c.route, "shop.test"))
+				got := <-response
+				wantStatus(t, "the held request", got, c.want)
+				wantHeaders(t, "the task's request", got.seen().Header, "Remote-User", c.user, "Cookie", "")
+				if c.after.HidePassword {
+					wantHeaders(t, "the task's request", got.seen().Header, "Authorization", "")
+				}
+				synctest.Wait()
+				for _, stats := range r.Tasks() {
+					if stats.InFlight != 0 {
+						t.Errorf("a task stays busy: %+v", stats)
+					}
 				}
 			})
 		})

@@ -1,11 +1,9 @@
 package proxy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -31,19 +29,27 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 		if err != nil {
 			return cmp.Or(failure, err)
 		}
-		if x.route.lacksGuardOf(current) {
+		earlier := x.route
+		mustCheck, err := x.followRoute(current)
+		if err != nil {
 			t.release()
-			return errGuardAdded
+			return err
+		}
+		if mustCheck {
+			t.release() // the check may take long
+			if out = x.readmit(out, earlier); out == nil {
+				return nil
+			}
+			continue
 		}
 		if failure != nil { // the transport may still read the request of an earlier attempt
 			out = out.WithContext(context.WithValue(x.r.Context(), connectKey{}, timeout))
 		}
-		authority, routed := x.route.authorityIn(current)
-		setTarget(out, t.protocol, authority)
+		setTarget(out, t.protocol, x.route.authority)
 		switch failure = x.attempt(t, out, upgrade); {
 		case failure == nil || !x.repeatable(failure):
 			return failure
-		case !unanswered(failure) || !routed: // a closed network drops packets to the port of a removed route
+		case !unanswered(failure):
 			failed = append(failed, t)
 		case !silentSince.IsZero() && time.Since(silentSince) >= limit:
 			return failure
@@ -78,11 +84,17 @@ func (x *exchange) repeatable(err error) bool {
 // roundTrip sends a request to a task. A safe one fails with errUnreachable if the task's node stops responding before the
 // response begins, and another task can take it. It may replace the context of out, which ends with the client's request.
 func (x *exchange) roundTrip(t *task, out *http.Request) (*http.Response, error) {
+	if t.protocol == HTTP && isGRPC(out) {
+		switch h2c, err := t.acceptsH2C(out.Context(), out.URL.Host); {
+		case err != nil:
+			return nil, err
+		case h2c:
+			x.upload.allowSilence()
+			return t.grpc.RoundTrip(out)
+		}
+	}
 	if x.direct(t, out) {
 		return x.sendDirect(t, out)
-	}
-	if x.shortBody != nil {
-		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
 	}
 	if !x.safe() {
 		return t.transport.RoundTrip(out)

@@ -44,7 +44,10 @@ type exchange struct {
 	// checked is set if this exchange is the check of another's request. It then has no w and no control.
 	checked *checkedRequest
 	// granted holds the response headers of the check that has admitted the request, if any.
-	granted http.Header
+	granted   http.Header
+	grantedAt time.Time
+	// credentials are the client's own, for another check. The task may get others.
+	credentials credentials
 
 	// For the access log.
 	status  int

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -35,6 +36,9 @@ type task struct {
 	avoidUntil atomic.Pointer[time.Time] // nil unless a connection failed
 	// transportUntil is the end of the last transportPeriod, or nil.
 	transportUntil atomic.Pointer[time.Time]
+	// grpc is the transport for h2c beside HTTP/1.1, and h2c holds the results of acceptsH2C by authority.
+	grpc *http.Transport
+	h2c  sync.Map
 
 	inFlight, requests, failures, elapsed atomic.Int64
 }
@@ -56,20 +60,24 @@ func newTask(p *pool, spec taskSpec) *task {
 		t.avoid()
 		return slices.ContainsFunc(p.members.Load().tasks, func(other *task) bool { return !other.avoided() })
 	}}
+	t.transport, t.grpc = t.newTransport(spec.protocol), t.newTransport(H2C)
+	return t
+}
+
+func (t *task) newTransport(protocol Protocol) *http.Transport {
 	protocols := new(http.Protocols)
-	protocols.SetHTTP1(spec.protocol != H2C)
-	protocols.SetHTTP2(spec.protocol == HTTPS)
-	protocols.SetUnencryptedHTTP2(spec.protocol == H2C)
+	protocols.SetHTTP1(protocol != H2C)
+	protocols.SetHTTP2(protocol == HTTPS)
+	protocols.SetUnencryptedHTTP2(protocol == H2C)
 	dial := func(ctx context.Context, _, authority string) (net.Conn, error) {
 		return t.dial(ctx, authority, true)
 	}
-	t.transport = &http.Transport{
+	return &http.Transport{
 		Protocols: protocols, DialContext: dial, DialTLSContext: dial, DisableCompression: true,
 		MaxIdleConnsPerHost: maxPooled, IdleConnTimeout: pooledTimeout, MaxResponseHeaderBytes: maxHeaderBytes,
-		ResponseHeaderTimeout: spec.timeout, ExpectContinueTimeout: time.Second,
+		ResponseHeaderTimeout: t.timeout, ExpectContinueTimeout: time.Second,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: downloadWindow, MaxReadFrameSize: maxFrameBytes},
 	}
-	return t
 }
 
 // connectError is a failure to connect to a task, which has therefore received nothing of the request.
@@ -135,6 +143,7 @@ func (t *task) acquire() bool {
 func (t *task) release() {
 	if t.inFlight.Add(-1) == 0 && t.removed.Load() {
 		t.transport.CloseIdleConnections()
+		t.grpc.CloseIdleConnections()
 		t.proxy.notify()
 	}
 }
@@ -156,6 +165,7 @@ func (t *task) remove() {
 	t.removed.Store(true)
 	t.direct.closeIdle()
 	t.transport.CloseIdleConnections()
+	t.grpc.CloseIdleConnections()
 }
 
 func (t *task) stats(serviceID string) TaskStats {

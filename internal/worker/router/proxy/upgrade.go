@@ -20,7 +20,7 @@ const idleBufferBytes = 512
 // ignored, because the requests inside would bypass the routes and their guards.
 func requestedUpgrade(r *http.Request) string {
 	protocol := r.Header.Get("Upgrade")
-	if protocol == "" || r.ProtoMajor != 1 || r.ContentLength != 0 || !hasToken(r.Header["Connection"], "upgrade") {
+	if protocol == "" || r.ProtoMajor != 1 || !hasToken(r.Header["Connection"], "upgrade") {
 		return ""
 	}
 	for item := range strings.SplitSeq(strings.ToLower(protocol), ",") {
@@ -46,7 +46,7 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 			_ = backend.Close()
 		}
 	}()
-	response, fromBackend, err := exchangeHeaders(backend, out, t.timeout) //nolint:bodyclose // its connection is closed
+	response, fromBackend, err := x.exchangeHeaders(backend, out, t.timeout) //nolint:bodyclose // its connection is closed
 	if err != nil {
 		return err
 	}
@@ -56,6 +56,9 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 	protocol := response.Header.Get("Upgrade")
 	if !hasToken(out.Header["Upgrade"], protocol) {
 		return errors.New("the task switched to a protocol that the client did not request")
+	}
+	if x.upload != nil && !x.upload.complete.Load() {
+		return errors.New("the task switched protocols without reading the request")
 	}
 	client, fromClient, err := x.control.Hijack()
 	if err != nil {
@@ -87,10 +90,13 @@ func respellWebSocket(h http.Header) {
 	}
 }
 
-// exchangeHeaders writes a request without a body and reads the headers of the response, skipping informational ones.
-func exchangeHeaders(c net.Conn, out *http.Request, timeout time.Duration) (*http.Response, *bufio.Reader, error) {
+// exchangeHeaders writes a request and reads the headers of the response, skipping informational ones.
+func (x *exchange) exchangeHeaders(c net.Conn, out *http.Request, timeout time.Duration) (*http.Response, *bufio.Reader, error) {
 	if err := out.Write(c); err != nil {
-		return nil, nil, err
+		if x.upload == nil || x.upload.broken.Load() {
+			return nil, nil, err
+		}
+		timeout = lingerTimeout // the task may have refused the body with a response
 	}
 	if timeout > 0 {
 		_ = c.SetReadDeadline(time.Now().Add(timeout)) // on a closed connection, the read fails as well

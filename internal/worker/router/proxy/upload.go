@@ -38,6 +38,13 @@ func newUpload(r *http.Request, control *http.ResponseController, limited bool) 
 	return u
 }
 
+// allowSilence lifts progressTimeout for an upload, which may be nil. It must precede the first read by a transport.
+func (u *upload) allowSilence() {
+	if u != nil {
+		u.limited = false
+	}
+}
+
 func (u *upload) Read(p []byte) (int, error) {
 	if u.complete.Load() {
 		return 0, io.EOF
