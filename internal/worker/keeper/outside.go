@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -132,14 +134,30 @@ func (o *outside) ask(space int, servers []netip.Addr, q *dns.Msg, tcp bool) (*d
 	return nil, last.err
 }
 
-// askOne queries one server, and retries over TCP if the response is truncated.
+// askOne queries one server, and retries over TCP if the response is truncated. A query for TCP falls back to UDP,
+// since a server that sends large responses over UDP may have no TCP at all.
 func askOne(space int, server netip.AddrPort, q *dns.Msg, tcp bool) (*dns.Msg, error) {
-	network := "udp"
 	if tcp {
-		network = "tcp"
+		whole, err := queryOver(space, "tcp", server, q)
+		if err == nil {
+			return whole, nil
+		}
+		if answer, udpErr := queryOver(space, "udp", server, q); udpErr == nil && !answer.Truncated {
+			return answer, nil
+		}
+		return nil, err
 	}
-	ask := q.Copy()
-	ask.Id = dns.Id()
+	answer, err := queryOver(space, "udp", server, q)
+	if err == nil && answer.Truncated {
+		if whole, err := queryOver(space, "tcp", server, q); err == nil {
+			return whole, nil
+		}
+	}
+	return answer, err
+}
+
+// queryOver sends a query on a connection of its own, and returns the response.
+func queryOver(space int, network string, server netip.AddrPort, q *dns.Msg) (*dns.Msg, error) {
 	dialer := net.Dialer{Timeout: forwardTimeout}
 	var conn net.Conn
 	if err := within(space, func() (err error) {
@@ -150,20 +168,49 @@ func askOne(space int, server netip.AddrPort, q *dns.Msg, tcp bool) (*dns.Msg, e
 		return nil, fmt.Errorf("query %s: %w", server, err)
 	}
 	defer conn.Close() //nolint:errcheck // only the response matters
-	client := dns.Client{Net: network, Timeout: forwardTimeout}
-	size := uint16(dns.MinMsgSize)
-	if o := q.IsEdns0(); o != nil {
-		size = max(size, o.UDPSize())
-	}
-	answer, _, err := client.ExchangeWithConn(ask, &dns.Conn{Conn: conn, UDPSize: size})
+	ask := q.Copy()
+	ask.Id = dns.Id()
+	answer, err := roundTrip(&dns.Conn{Conn: conn}, ask)
 	if err != nil {
 		return nil, fmt.Errorf("query %s: %w", server, err)
 	}
-	if answer.Truncated && !tcp {
-		if whole, err := askOne(space, server, q, true); err == nil {
-			answer = whole
-		}
-	}
 	answer.Id = q.Id
 	return answer, nil
+}
+
+// roundTrip writes a query and reads until its response. Some routers exceed the size that a query allows for UDP, so it
+// accepts a datagram of any size.
+func roundTrip(c *dns.Conn, q *dns.Msg) (*dns.Msg, error) {
+	if err := c.SetDeadline(time.Now().Add(forwardTimeout)); err != nil {
+		return nil, err
+	}
+	if err := c.WriteMsg(q); err != nil {
+		return nil, err
+	}
+	for {
+		if packets, ok := c.Conn.(*net.UDPConn); ok {
+			size, err := awaitDatagram(packets)
+			if err != nil {
+				return nil, err
+			}
+			c.UDPSize = uint16(min(size, dns.MaxMsgSize))
+		}
+		answer, err := c.ReadMsg()
+		if err != nil || answer.Id == q.Id {
+			return answer, err
+		}
+	}
+}
+
+// awaitDatagram returns the size of the next datagram without reading it, so that pending queries hold no large buffers.
+func awaitDatagram(c *net.UDPConn) (size int, err error) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	waitErr := raw.Read(func(fd uintptr) bool {
+		size, _, err = unix.Recvfrom(int(fd), nil, unix.MSG_PEEK|unix.MSG_TRUNC)
+		return !errors.Is(err, unix.EAGAIN)
+	})
+	return size, cmp.Or(waitErr, err)
 }

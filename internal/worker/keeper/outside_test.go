@@ -106,3 +106,23 @@ func TestNoResolvers(t *testing.T) {
 		t.Errorf("resolvers %v", got)
 	}
 }
+
+// The server has no TCP, and ignores the size that a query allows.
+func TestOversizedResponse(t *testing.T) {
+	n := newNode(t)
+	const port, records = 5353, 200
+	n.resolverAt(port, "127.0.1.1", func(m *dns.Msg) {
+		for i := range records {
+			says(fmt.Sprint("192.0.2.", i))(m)
+		}
+	})
+	plain := new(dns.Msg).SetQuestion("example.org.", dns.TypeA)
+	for name, q := range map[string]*dns.Msg{"plain": plain, "EDNS": plain.Copy().SetEdns0(1232, false)} {
+		for _, tcp := range []bool{false, true} {
+			m, err := askOne(n.space, netip.AddrPortFrom(netip.MustParseAddr("127.0.1.1"), port), q, tcp)
+			if err != nil || len(m.Answer) != records {
+				t.Errorf("%s, TCP %t: not all records: %v", name, tcp, err)
+			}
+		}
+	}
+}
