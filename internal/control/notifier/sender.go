@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -86,15 +87,25 @@ func (s Sender) request(ctx context.Context, method, address string, header map[
 	if err != nil {
 		return withoutURL(err, req.URL.Hostname())
 	}
-	_ = resp.Body.Close() // only the status matters
+	defer resp.Body.Close() //nolint:errcheck // only read from
 	switch code := resp.StatusCode; code / 100 {
 	case 2:
-		return nil
+		return checkAccepted(resp)
 	case 3:
 		return fmt.Errorf("the target responded with the redirect %d, which is not followed", code)
 	default:
 		return statusError(code)
 	}
+}
+
+// checkAccepted fails if the body contradicts the status, as that of healthchecks.io does for an unknown check.
+func checkAccepted(resp *http.Response) error {
+	const unknown = "OK (not found)"
+	start, _ := io.ReadAll(io.LimitReader(resp.Body, int64(len(unknown)))) // if it breaks off, the status decides
+	if string(start) == unknown {
+		return fmt.Errorf("the target responded with %q: its URL is mistyped, or its check was deleted", unknown)
+	}
+	return nil
 }
 
 // withoutURL describes a failed request by its cause alone. Even the host name may be a secret.
