@@ -96,10 +96,11 @@ type namedImage struct {
 // Store shows containerd's images as Docker's. It implements runtime.Images, runtime.ImageEditor
 // and runtime.ImageSharer.
 type Store struct {
-	cfg     Config
-	now     func() time.Time
-	pulls   *pulls
-	changed chan struct{} // signaled when the inventory is out of date
+	cfg      Config
+	now      func() time.Time
+	pulls    *pulls
+	metadata metadataCache
+	changed  chan struct{} // signaled when the inventory is out of date
 	// repairing has a value while an image is unpacked again, or a layer is checked.
 	repairing chan struct{}
 

@@ -2,7 +2,6 @@ package images
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/registry"
@@ -97,7 +95,7 @@ func (s *Store) Manifests(ctx context.Context, ref string, auth *registry.AuthCo
 	if images.IsIndexType(target.MediaType) {
 		fetcher, err := r.Fetcher(ctx, name)
 		if err == nil {
-			err = fetchJSON(ctx, fetcher, target, &index)
+			err = s.metadata.fetch(ctx, fetcher, named, target, &index)
 		}
 		if err != nil {
 			return nil, RegistryError(named, err)
@@ -135,7 +133,7 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 	out.Descriptor.Annotations = map[string]string{runtime.ContentAnnotation: contentOf([]ocispec.Descriptor{target})}
 	if images.IsIndexType(target.MediaType) {
 		var index ocispec.Index
-		if err := fetchJSON(ctx, fetcher, target, &index); err != nil {
+		if err := s.metadata.fetch(ctx, fetcher, named, target, &index); err != nil {
 			return nil, RegistryError(named, err)
 		}
 		out.Descriptor.Annotations[runtime.ContentAnnotation] = contentOf(index.Manifests)
@@ -156,10 +154,10 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 
 		Config struct{ Volumes map[string]struct{} }
 	}
-	if err := fetchJSON(ctx, fetcher, target, &m); err != nil {
+	if err := s.metadata.fetch(ctx, fetcher, named, target, &m); err != nil {
 		return nil, RegistryError(named, err)
 	}
-	if err := fetchJSON(ctx, fetcher, m.Config, &config); err != nil {
+	if err := s.metadata.fetch(ctx, fetcher, named, m.Config, &config); err != nil {
 		return nil, RegistryError(named, err)
 	}
 	out.Descriptor.Annotations[runtime.VolumesAnnotation] = runtime.VolumesValue(slices.Collect(maps.Keys(config.Config.Volumes)))
@@ -167,16 +165,4 @@ func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.Aut
 		out.Platforms = []ocispec.Platform{config.Platform}
 	}
 	return out, nil
-}
-
-// maxMetadata bounds a manifest or configuration that a registry sends.
-const maxMetadata = 8 << 20
-
-func fetchJSON(ctx context.Context, f remotes.Fetcher, d ocispec.Descriptor, into any) error {
-	rc, err := f.Fetch(ctx, d)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = rc.Close() }() // only read from
-	return json.NewDecoder(http.MaxBytesReader(nil, rc, maxMetadata)).Decode(into)
 }
