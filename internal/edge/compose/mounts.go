@@ -69,6 +69,7 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 		m.Source = ""
 		if v.Tmpfs != nil {
 			m.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: int64(v.Tmpfs.Size), Mode: os.FileMode(v.Tmpfs.Mode)}
+			s.noteDecimalMode(at, v.Target, int64(v.Tmpfs.Mode))
 		}
 	case types.VolumeTypeImage:
 		if v.Image != nil && v.Image.SubPath != "" {
@@ -225,9 +226,7 @@ func target(f types.FileReferenceConfig) fileTarget {
 // file.
 func (s *Stack) noteMode(at string, r types.FileReferenceConfig, file string) {
 	if r.Mode != nil {
-		if *r.Mode > 0o777 && *r.Mode <= 777 {
-			s.Notes = append(s.Notes, fmt.Sprintf("%s: the mode %d of %s is a decimal number: write 0%[2]d", at, int64(*r.Mode), r.Source))
-		}
+		s.noteDecimalMode(at, r.Source, int64(*r.Mode))
 		return
 	}
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Mode()&0o100 == 0 {
@@ -235,6 +234,16 @@ func (s *Stack) noteMode(at string, r types.FileReferenceConfig, file string) {
 	}
 	if text, _ := os.ReadFile(file); bytes.HasPrefix(text, []byte("#!")) { // an error was reported with its data
 		s.Notes = append(s.Notes, fmt.Sprintf("%s: the script %s is not executable in the container: add mode: 0555", at, r.Source))
+	}
+}
+
+// noteDecimalMode adds a note about a mode that was probably written without its leading zero.
+func (s *Stack) noteDecimalMode(at, of string, mode int64) {
+	hasOctalDigits := !strings.ContainsAny(strconv.FormatInt(mode, 10), "89")
+	// As decimal numbers, these are the unusual modes 0620, 0670, 0674 and 0764, and those with special bits.
+	isUnusual := slices.Contains([]int64{400, 440, 444, 500, 1700, 1750, 1755, 1770, 1775, 1777}, mode) || mode > 0o777 && mode <= 777
+	if hasOctalDigits && isUnusual {
+		s.Notes = append(s.Notes, fmt.Sprintf("%s: the mode %d of %s is a decimal number, and means %#[2]o: write 0%[2]d", at, mode, of))
 	}
 }
 
