@@ -44,6 +44,7 @@ func chain() []check {
 		eachService(checkTrust),
 		eachService(checkNoDefault),
 		checkRules,
+		eachService(checkStartable),
 		checkQuotas,
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/core/task/secretenv"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -44,6 +45,10 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	mode, networking, err := attachments(task)
 	if err != nil {
 		return nil, err
+	}
+	expanded := &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: spec}, Resources: task.GetSpec().GetResources()}
+	if faults := startable.Faults(task.GetServiceAnnotations(), expanded, mode == "host"); len(faults) > 0 {
+		return nil, faults[0]
 	}
 	secrets, configs, err := w.dependencies(task, spec, node)
 	if err != nil {
@@ -288,17 +293,9 @@ func portStatus(task *api.Task, c *container.InspectResponse) *api.PortStatus {
 func taskFiles(spec *api.ContainerSpec, secrets, configs map[string][]byte) ([]runtime.File, error) {
 	var files []runtime.File
 	add := func(target *api.FileTarget, dir string, data []byte) error {
-		uid, gid := 0, 0
-		var err error
-		if target.GetUid() != "" {
-			if uid, err = strconv.Atoi(target.GetUid()); err != nil {
-				return model.Errorf(model.Invalid, "file %s: uid %q is not a number", target.GetName(), target.GetUid())
-			}
-		}
-		if target.GetGid() != "" {
-			if gid, err = strconv.Atoi(target.GetGid()); err != nil {
-				return model.Errorf(model.Invalid, "file %s: gid %q is not a number", target.GetName(), target.GetGid())
-			}
+		uid, gid, err := startable.Owner(target)
+		if err != nil {
+			return err
 		}
 		name := target.GetName()
 		if !path.IsAbs(name) {
@@ -383,21 +380,18 @@ func resources(task *api.Task, spec *api.ContainerSpec) container.Resources {
 	return r
 }
 
-// addNames adds hosts and DNS settings.
+// addNames adds the hosts and the DNS settings of a spec that has passed startable.Faults.
 func addNames(host *container.HostConfig, spec *api.ContainerSpec) error {
 	for _, h := range spec.GetHosts() {
 		fields := strings.Fields(h)
-		if len(fields) < 2 {
-			return model.Errorf(model.Invalid, "host entry %q is not an address and a name", h)
-		}
 		for _, name := range fields[1:] {
 			host.ExtraHosts = append(host.ExtraHosts, name+":"+fields[0])
 		}
 	}
 	for _, s := range spec.GetDnsConfig().GetNameservers() {
-		addr, err := netip.ParseAddr(s)
+		addr, err := startable.NameServer(s)
 		if err != nil {
-			return model.Errorf(model.Invalid, "name server %q is not an IP address", s)
+			return err
 		}
 		host.DNS = append(host.DNS, addr)
 	}
@@ -439,13 +433,10 @@ func addPrivileges(host *container.HostConfig, p *api.Privileges) error {
 	return nil
 }
 
-// mounts validates and converts mounts. Its errors become the error messages of rejected tasks.
+// mounts converts mounts that have passed startable.Faults.
 func mounts(in []*api.Mount) ([]mount.Mount, error) {
 	var out []mount.Mount
 	for _, m := range in {
-		if !path.IsAbs(m.GetTarget()) {
-			return nil, model.Errorf(model.Invalid, "invalid mount target, must be an absolute path: %s", m.GetTarget())
-		}
 		c := mount.Mount{Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadonly()}
 		if imagespec.MountedImage(m) != "" {
 			c.Type, c.ImageOptions = mount.TypeImage, &mount.ImageOptions{Subpath: m.GetVolumeOptions().GetSubpath()}
@@ -454,9 +445,6 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 		}
 		switch m.GetType() {
 		case api.Mount_BIND:
-			if !path.IsAbs(m.GetSource()) {
-				return nil, model.Errorf(model.Invalid, "invalid bind mount source, must be an absolute path: %s", m.GetSource())
-			}
 			c.Type = mount.TypeBind
 			if o := m.GetBindOptions(); o != nil {
 				c.BindOptions = &mount.BindOptions{
@@ -468,9 +456,6 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 				}
 			}
 		case api.Mount_VOLUME:
-			if path.IsAbs(m.GetSource()) {
-				return nil, model.Errorf(model.Invalid, "invalid volume mount source, must not be an absolute path: %s", m.GetSource())
-			}
 			c.Type = mount.TypeVolume
 			if o := m.GetVolumeOptions(); o != nil {
 				c.VolumeOptions = &mount.VolumeOptions{NoCopy: o.GetNocopy(), Labels: o.GetLabels(), Subpath: o.GetSubpath()}
@@ -479,9 +464,6 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 				}
 			}
 		case api.Mount_TMPFS:
-			if m.GetSource() != "" {
-				return nil, model.Errorf(model.Invalid, "invalid tmpfs source, source must be empty")
-			}
 			c.Type = mount.TypeTmpfs
 			if o := m.GetTmpfsOptions(); o != nil {
 				c.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: o.GetSizeBytes(), Mode: fileMode(o.GetMode())}
@@ -492,8 +474,6 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 			}
 		case api.Mount_CLUSTER:
 			continue // see createWithVolumes
-		case api.Mount_NPIPE:
-			return nil, model.Errorf(model.Unimplemented, "mounts of type %s are not implemented by skep", strings.ToLower(m.GetType().String()))
 		default:
 			return nil, model.Errorf(model.Invalid, "invalid mount type %d", m.GetType())
 		}

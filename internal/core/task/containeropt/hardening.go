@@ -57,7 +57,7 @@ func ReadHardening(values []string) (Hardening, error) {
 		case name == DefaultCapDrop && rest != "":
 			for c := range strings.SplitSeq(rest, ",") {
 				c = strings.TrimPrefix(strings.ToUpper(strings.TrimSpace(c)), "CAP_")
-				if c != everyCapability && !slices.Contains(capabilities(), c) {
+				if c != everyCapability && !slices.Contains(Capabilities(), c) {
 					return h, model.Errorf(model.Invalid, "default %q: there is no capability %q: use ALL, or names such as NET_RAW", v, c)
 				}
 				h.CapDrop = append(h.CapDrop, c)
@@ -264,8 +264,8 @@ func (h Hardening) Apply(c *api.ContainerSpec) {
 	}
 }
 
-// capabilities returns the names of the Linux capabilities, without the CAP_ prefix.
-func capabilities() []string {
+// Capabilities returns the names of the Linux capabilities, without the CAP_ prefix.
+func Capabilities() []string {
 	return strings.Fields(`
 		AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH
 		FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN

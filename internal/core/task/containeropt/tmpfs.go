@@ -3,6 +3,7 @@ package containeropt
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -19,6 +20,8 @@ const (
 // CheckTmpfsOption returns an error if a mount option, a name with an optional value, is not valid for tmpfs.
 func CheckTmpfsOption(option []string) error {
 	switch {
+	case len(option) == 2 && !isTmpfsValue(option[0], option[1]):
+		return model.Errorf(model.Invalid, "%q is not a tmpfs option: its value must be a number", strings.Join(option, "="))
 	case len(option) == 1 && slices.Contains(strings.Fields(tmpfsFlags), option[0]):
 	case len(option) == 2 && slices.Contains(strings.Fields(tmpfsValues), option[0]) && option[1] != "" && !strings.Contains(option[1], ","):
 	default:
@@ -26,6 +29,24 @@ func CheckTmpfsOption(option []string) error {
 			strings.Join(option, "="), strings.ReplaceAll(tmpfsValues, " ", ", "))
 	}
 	return nil
+}
+
+// isTmpfsValue reports false if an option takes a number, and a value is none.
+func isTmpfsValue(name, value string) bool {
+	base := 0
+	switch name {
+	case "uid", "gid":
+	case "mode":
+		base = 8
+	case "size", "nr_inodes", "nr_blocks":
+		if n := len(value) - 1; n > 0 && strings.Contains("kmgtpe%", strings.ToLower(value[n:])) {
+			value = value[:n]
+		}
+	default:
+		return true
+	}
+	_, err := strconv.ParseUint(value, base, 64)
+	return err == nil
 }
 
 // TmpfsOptions returns the options of a tmpfs mount other than its size and mode. They are stored as JSON.

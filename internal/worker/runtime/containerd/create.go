@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/images"
@@ -267,8 +268,8 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 	if len(docker.Argv(cfg)) == 0 {
 		return nil, model.Errorf(model.Invalid, "no command specified")
 	}
-	if cfg.WorkingDir != "" && !strings.HasPrefix(cfg.WorkingDir, "/") {
-		return nil, model.Errorf(model.Invalid, "the working directory '%s' is invalid, it needs to be an absolute path", cfg.WorkingDir)
+	if err := startable.CheckDirectory(cfg.WorkingDir); err != nil {
+		return nil, err
 	}
 	if cfg.WorkingDir != "" {
 		cfg.WorkingDir = path.Clean(cfg.WorkingDir)
@@ -279,8 +280,8 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 		}
 	}
 	for _, env := range cfg.Env {
-		if env == "" || env[0] == '=' {
-			return nil, model.Errorf(model.Invalid, "invalid environment variable: %s", env)
+		if err := startable.CheckVariable(env); err != nil {
+			return nil, err
 		}
 	}
 	if h := cfg.Healthcheck; h != nil {

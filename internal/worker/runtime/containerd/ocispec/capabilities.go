@@ -4,12 +4,11 @@ import (
 	"slices"
 	"strings"
 
-	ctdcap "github.com/containerd/containerd/v2/pkg/cap"
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 )
 
 // defaultCapabilities are what Docker gives.
@@ -61,8 +60,8 @@ func capabilityNames(names []string) (list []string, all bool, err error) {
 		if !strings.HasPrefix(n, "CAP_") {
 			n = "CAP_" + n
 		}
-		if !slices.Contains(ctdcap.Known(), n) {
-			return nil, false, model.Errorf(model.Invalid, "invalid capability: %q", n)
+		if err := startable.CheckCapability(n); err != nil {
+			return nil, false, err
 		}
 		list = append(list, n)
 	}

@@ -1,33 +1,33 @@
 package ocispec
 
 import (
+	"cmp"
+
 	"github.com/moby/moby/api/types/blkiodev"
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 )
 
 // CompleteLimits rejects invalid limits, fills in derived ones, and drops those that this host cannot enforce,
 // with a warning for each.
 func CompleteLimits(host *container.HostConfig, m *Machine) (warnings []string, err error) {
 	r := &host.Resources
-	const minMemory = 6 << 20
+	if err := cmp.Or(startable.CheckMemory(r.Memory, r.MemoryReservation), startable.CheckCPUs(r.NanoCPUs),
+		startable.CheckOOMScore(int64(host.OomScoreAdj))); err != nil {
+		return nil, err
+	}
 	switch {
-	case r.Memory != 0 && r.Memory < minMemory:
-		return nil, model.Errorf(model.Invalid, "Minimum memory limit allowed is 6MB")
 	case r.Memory == 0 && r.MemorySwap > 0:
 		return nil, model.Errorf(model.Invalid, "You should always set the Memory limit when using Memoryswap limit, see usage")
 	case r.MemorySwap > 0 && r.MemorySwap < r.Memory:
 		return nil, model.Errorf(model.Invalid, "Minimum memoryswap limit should be larger than memory limit, see usage")
-	case r.Memory > 0 && r.MemoryReservation > r.Memory:
-		return nil, model.Errorf(model.Invalid, "Minimum memory limit can not be less than memory reservation limit, see usage")
 	case r.NanoCPUs != 0 && (r.CPUPeriod != 0 || r.CPUQuota != 0):
 		return nil, model.Errorf(model.Invalid, "Conflicting options: Nano CPUs and CPU Period or Quota cannot both be set.")
 	case r.NanoCPUs < 0 || r.NanoCPUs > int64(m.CPUs)*1e9:
 		return nil, model.Errorf(model.Invalid, "range of CPUs is from 0.01 to %d.00, as there are only %d CPUs available", m.CPUs, m.CPUs)
-	case host.OomScoreAdj < -1000 || host.OomScoreAdj > 1000:
-		return nil, model.Errorf(model.Invalid, "Invalid value %d, range for oom score adj is [-1000, 1000]", host.OomScoreAdj)
 	}
 	warnings = append(warnings, dropUnsupported(r, m)...)
 	if r.Memory > 0 && r.MemorySwap == 0 {

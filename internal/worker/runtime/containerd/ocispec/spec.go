@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
@@ -33,7 +33,7 @@ func New(c *Container, m *Machine, rootfs fs.FS) (*specs.Spec, error) {
 	if size := c.Host.ConsoleSize; p.Terminal && size != [2]uint{} {
 		p.ConsoleSize = &specs.Box{Height: size[0], Width: size[1]}
 	}
-	if err := checkSysctls(c.Host); err != nil {
+	if err := checkKernelSettings(c.Host); err != nil {
 		return nil, err
 	}
 	spec := &specs.Spec{
@@ -111,16 +111,16 @@ func namespaces(c *Container, m *Machine) []specs.LinuxNamespace {
 	return out
 }
 
-// checkSysctls refuses what would change the machine.
-func checkSysctls(host *container.HostConfig) error {
+// checkKernelSettings refuses the sysctls and ulimits that no container can have.
+func checkKernelSettings(host *container.HostConfig) error {
 	for key := range host.Sysctls {
-		ipc := strings.HasPrefix(key, "kernel.shm") || strings.HasPrefix(key, "kernel.msg") || key == "kernel.sem" ||
-			strings.HasPrefix(key, "fs.mqueue.")
-		switch {
-		case strings.HasPrefix(key, "net.") && host.NetworkMode.IsHost():
-			return model.Errorf(model.Invalid, "sysctl %q not allowed in host network namespace", key)
-		case ipc && host.IpcMode.IsHost():
-			return model.Errorf(model.Invalid, "sysctl %q is not allowed in the hosts ipc namespace", key)
+		if err := startable.CheckSysctl(key, host.NetworkMode.IsHost(), host.IpcMode.IsHost()); err != nil {
+			return err
+		}
+	}
+	for _, u := range host.Ulimits {
+		if err := startable.CheckUlimit(u.Name, u.Soft, u.Hard); err != nil {
+			return err
 		}
 	}
 	return nil

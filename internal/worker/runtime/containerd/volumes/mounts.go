@@ -21,6 +21,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/task/startable"
 )
 
 // Mount is one mount that a user asked for, resolved. Records of containers hold it as it is.
@@ -347,14 +348,10 @@ func (p *plan) hostPath(source string, point container.MountPoint, o *mount.Bind
 // readOnly returns the options that make a mount read-only. They cover submounts too, unless o disables that or
 // the kernel or OCI runtime lacks support. A source that does not exist yet will be a directory.
 func (p *plan) readOnly(source string, there, writable bool, o *mount.BindOptions) ([]string, error) {
-	conflict := func(what string) error { return model.Errorf(model.Invalid, "mount options conflict: %s", what) }
+	if err := startable.CheckReadOnly(!writable, o.ReadOnlyNonRecursive, o.ReadOnlyForceRecursive); err != nil {
+		return nil, err
+	}
 	switch {
-	case writable && o.ReadOnlyNonRecursive:
-		return nil, conflict("!ReadOnly && BindOptions.ReadOnlyNonRecursive")
-	case writable && o.ReadOnlyForceRecursive:
-		return nil, conflict("!ReadOnly && BindOptions.ReadOnlyForceRecursive")
-	case o.ReadOnlyNonRecursive && o.ReadOnlyForceRecursive:
-		return nil, conflict("ReadOnlyNonRecursive && BindOptions.ReadOnlyForceRecursive")
 	case writable:
 		return nil, nil
 	case o.ReadOnlyNonRecursive, o.NonRecursive, p.OnlyTop && !o.ReadOnlyForceRecursive:
