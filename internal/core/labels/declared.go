@@ -33,6 +33,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/task/autoscale"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/task/jobs"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/core/task/restartdelay"
 	"github.com/skep-dev/skep/internal/core/task/secretenv"
 )
@@ -231,7 +232,7 @@ func internal() []Label {
 	add([]Object{Task}, workload.MoveToLabel, workload.MovesLabel, workload.MoveFailedLabel, workload.CanaryTaskLabel)
 	add([]Object{Task}, workload.OptionalOverlapLabel, workload.ProtectedLabel)
 	add([]Object{Task}, workload.FailedLabel, workload.StopReasonLabel, workload.FailedNodesLabel, workload.FailuresLabel)
-	add([]Object{Task}, restartdelay.Label)
+	add([]Object{Task}, restartdelay.Label, lifecycle.SlotZeroLabel)
 	add([]Object{Engine}, restartdelay.BootLabel, nodespec.CannotStartLabel)
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)

@@ -60,6 +60,7 @@ func (m *managed) exitOf(ctx context.Context, task *api.Task, c *container.Inspe
 	}
 	if x.Unhealthy && !m.wasHealthy && task.GetStatus().GetState() < api.TaskState_RUNNING {
 		x.NeverHealthyIn = startAllowance(c)
+		x.IPv4OnlyPort = lifecycle.IPv4OnlyPort(healthCommand(c), m.sockets)
 	}
 	if c.HostConfig != nil {
 		x.MemoryLimit = c.HostConfig.Memory
@@ -100,6 +101,39 @@ func startAllowance(c *container.InspectResponse) time.Duration {
 	}
 	check, _ := docker.HealthCheck(c.Config.Healthcheck) // zero without one
 	return check.StartPeriod + time.Duration(check.Retries)*check.Interval
+}
+
+// healthCommand returns the command of a container's health check, or nil.
+func healthCommand(c *container.InspectResponse) []string {
+	if c.Config == nil || c.Config.Healthcheck == nil {
+		return nil
+	}
+	return c.Config.Healthcheck.Test
+}
+
+// socketsForLocalhostCheck returns the sockets of a running container whose health check calls localhost. It returns nil
+// for another one, or if they are unknown.
+func (m *managed) socketsForLocalhostCheck(ctx context.Context, id string) []lifecycle.Socket {
+	c, err := m.w.cfg.Engine.Inspect(ctx, id)
+	if err != nil || m.w.cfg.Networks == nil || lifecycle.LocalhostPort(healthCommand(c)) == 0 {
+		return nil
+	}
+	sockets, _ := m.w.cfg.Networks.Listening(id) // they only improve the advice
+	return sockets
+}
+
+// gracePeriod returns how long a task may take to stop before it is killed.
+func gracePeriod(task *api.Task) time.Duration {
+	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
+		return g.AsDuration()
+	}
+	return model.DefaultStopGrace
+}
+
+// outlastedGrace reports whether a container that took some time to stop was killed at the end of its grace period.
+func outlastedGrace(task *api.Task, c *container.InspectResponse, took time.Duration) bool {
+	grace := gracePeriod(task)
+	return c.State.ExitCode == lifecycle.Killed && grace > 0 && took >= grace
 }
 
 // lastFailedProbe returns the newest failed probe of a container's health check, or nil.

@@ -86,10 +86,7 @@ func (m *managed) end(ctx context.Context, task *api.Task, id string) (warning, 
 
 // beforeStop starts the grace period and runs the hooks. It returns the failure of a hook.
 func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []containeropt.Hook) error {
-	grace := model.DefaultStopGrace
-	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
-		grace = g.AsDuration()
-	}
+	grace := gracePeriod(task)
 	m.stopBy = time.Now().Add(grace)
 	// Reserve part of the grace period for the stop signal, however long the hooks take.
 	limited, cancel := context.WithDeadline(ctx, m.stopBy.Add(-grace/5))

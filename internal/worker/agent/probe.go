@@ -14,6 +14,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
 	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -40,6 +41,8 @@ type prober struct {
 	probe     *containeropt.Probe
 	host      string // of an HTTP probe; "" for localhost
 	container *container.InspectResponse
+	// starting is the task until its first success, and then nil.
+	starting *api.Task
 	// command delivers the result of the command that is running; nil if none is.
 	command  chan error
 	commands sync.WaitGroup
@@ -77,7 +80,10 @@ func (p *prober) once(ctx context.Context) error {
 		if err != nil && limited.Err() != nil {
 			return fmt.Errorf("port %d does not respond within %s", p.probe.Port, lifecycle.ProbeEvery)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return p.checkReachable()
 	}
 	// The runtime cannot kill a command, so the next one starts only after it: commands that hang must not pile up.
 	late := fmt.Errorf("the command takes longer than %s", lifecycle.ProbeEvery)
@@ -100,6 +106,21 @@ func (p *prober) once(ctx context.Context) error {
 	case <-limited.Done():
 		return late
 	}
+}
+
+// checkReachable fails if a starting task has passed a TCP or HTTP probe, but other tasks cannot connect to it yet.
+func (p *prober) checkReachable() error {
+	if p.starting == nil {
+		return nil
+	}
+	expected := lifecycle.Expected(p.starting, exposed(p.container), p.m.w.routedPorts(p.starting.GetId())...)
+	sockets, err := p.m.w.cfg.Networks.Listening(p.container.ID)
+	isKnown := err == nil // not if the container has no network of its own, or the kernel does not list sockets
+	if isKnown && expected.Initializing(p.probe.Port, p.probe.Path != "", sockets) {
+		return fmt.Errorf("port %d is open only on loopback, where other tasks cannot reach it", p.probe.Port)
+	}
+	p.starting = nil
+	return nil
 }
 
 // connect runs a TCP or HTTP probe.

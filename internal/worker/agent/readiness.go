@@ -33,16 +33,15 @@ func (m *managed) startProbes(ctx context.Context, task *api.Task, c *container.
 	if probe == nil {
 		return r, func() {}
 	}
+	p := &prober{m: m, probe: probe, host: optionsOf(task).ReadyHost, container: c}
 	first := lifecycle.ProbeEvery
 	if task.GetStatus().GetState() < api.TaskState_RUNNING {
-		first = firstProbe
+		first, p.starting = firstProbe, task
 	}
 	r.results = make(chan error)
 	ctx, cancel := context.WithCancel(ctx)
 	var probing sync.WaitGroup
-	probing.Go(func() {
-		(&prober{m: m, probe: probe, host: optionsOf(task).ReadyHost, container: c}).run(ctx, first, r.results)
-	})
+	probing.Go(func() { p.run(ctx, first, r.results) })
 	return r, func() {
 		cancel()
 		probing.Wait()

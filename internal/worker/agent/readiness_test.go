@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 )
 
 // probedNetworks is a fake Networks whose containers respond to the host shop.test with a status.
@@ -21,6 +23,32 @@ type probedNetworks struct {
 	noNetworks
 
 	status atomic.Int32
+	// onLoopback is set while the containers listen at no other address.
+	onLoopback atomic.Bool
+}
+
+func (n *probedNetworks) Listening(string) ([]lifecycle.Socket, error) {
+	if n.onLoopback.Load() {
+		return []lifecycle.Socket{{Protocol: 6, Addr: netip.MustParseAddrPort("127.0.0.1:80")}}, nil
+	}
+	return []lifecycle.Socket{{Protocol: 6, Addr: netip.MustParseAddrPort("0.0.0.0:80")}}, nil
+}
+
+func TestProbeWaitsForAReachableServer(t *testing.T) {
+	inBubble(t, func(r *rig) {
+		n := &probedNetworks{noNetworks: noNetworks{t}}
+		n.status.Store(200)
+		n.onLoopback.Store(true)
+		r.halt()
+		r.nets = n
+		r.start()
+		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{workload.ReadyLabel: "tcp://:80"}))
+		time.Sleep(time.Minute)
+		r.want("t1", api.TaskState_STARTING, 1, 1)
+		n.onLoopback.Store(false)
+		time.Sleep(5 * time.Second)
+		r.want("t1", api.TaskState_RUNNING, 1, 1)
+	})
 }
 
 func (n *probedNetworks) DialLoopback(context.Context, int, uint16) (net.Conn, error) {

@@ -47,7 +47,7 @@ type managed struct {
 	// withinReservation is what followReservation has last found.
 	withinReservation atomic.Bool
 
-	// retry, like the next eleven fields, is owned by run's goroutine.
+	// retry, like the next twelve fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// stored is set once the task is in the database.
 	stored bool
@@ -59,6 +59,8 @@ type managed struct {
 	stopBy time.Time
 	// unhealthy is set if the container is being stopped because it failed its health check.
 	unhealthy bool
+	// sockets are those that it then listened at, if its health check calls localhost.
+	sockets []lifecycle.Socket
 	// wasHealthy is set once the container has passed its health check during the start of the task.
 	wasHealthy bool
 	// socket is the task's API socket; nil if it has none or has ended.
@@ -585,6 +587,7 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 // killUnhealthy ends a container that failed its health check.
 func (m *managed) killUnhealthy(ctx context.Context, task *api.Task, id string) (*container.InspectResponse, error) {
 	m.unhealthy = true
+	m.sockets = m.socketsForLocalhostCheck(ctx, id)
 	if _, err := m.end(ctx, task, id); err != nil {
 		return nil, err
 	}
@@ -679,6 +682,7 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 	if c.State.Running {
 		m.w.awaitWithdrawal(ctx, task)
 		m.awaitUnmounts(ctx, task)
+		began := time.Now()
 		warning, err := m.end(ctx, task, c.ID)
 		if err != nil {
 			return nil, model.Wrap(model.Unavailable, err, "stop container")
@@ -688,6 +692,9 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 		}
 		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
 			return nil, err
+		}
+		if outlastedGrace(task, c, time.Since(began)) {
+			reason.SetError(s, s.GetErr(), reason.OfStatus(s).With(reason.Killed))
 		}
 	}
 	s.RuntimeStatus = containerStatus(c)

@@ -52,6 +52,9 @@ func (d *decision) noteTasks(w *wait, v verdict.Verdict) {
 		for _, text := range one.Last.GetWarnings() {
 			deployments.Warn(d.run, warning.Rollout, "warning: service "+one.name+": "+text)
 		}
+		if text := one.Last.GetKilled(); text != "" && one.Changed {
+			deployments.Warn(d.run, warning.Note, "note: service "+one.name+": "+text)
+		}
 		hasCanaries := rollout.HasCanaries(one.Last.GetRollout())
 		d.run.HasCanaries = d.run.GetHasCanaries() || hasCanaries
 		if p := one.Progress; v.IsReached() && p.Running < p.Want && !hasCanaries {

@@ -39,6 +39,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	for _, kept := range v.rollout.GetKept() {
 		r.RollbackWarnings = append(r.RollbackWarnings, deployments.KeptText(kept))
 	}
+	r.Killed = v.killedNote(func(t *api.Task) bool { return !e.current(record, t) })
 	r.StayedUp = v.stayedUp(now.Add(-r.GetMonitor().AsDuration()))
 	if v.code == problemcode.CrashLoop { // its tasks may outlast the monitor period
 		r.Warnings = append(r.Warnings, v.GetReason())

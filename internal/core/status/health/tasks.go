@@ -95,9 +95,12 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 		unlogged.Problems(Type{problemcode.LogServerUnreachable, Soon, OfServices}, describe))
 }
 
-// taskNotes describes the faults of a service's serving tasks.
+// taskNotes describes the faults of a service's serving tasks, and of those that they have replaced.
 func (e *evaluation) taskNotes(v *service) []string {
 	list := v.addressWarnings()
+	if text := v.killedNote(func(*api.Task) bool { return true }); text != "" {
+		list = append(list, text)
+	}
 	for t, f := range e.taskFaults() {
 		if t.GetServiceId() == v.GetId() && len(list) < MaxNamed {
 			list = append(list, fmt.Sprintf("task %s on %s: %s",

@@ -49,6 +49,8 @@ type Exit struct {
 	// NeverHealthyIn is the time that the health check allowed an unhealthy container for its start. It is zero if the
 	// container has been healthy.
 	NeverHealthyIn time.Duration
+	// IPv4OnlyPort is the result of that function, for a container that was never healthy.
+	IPv4OnlyPort uint16
 	// OOMKilled is set if the kernel killed any process of the container for lack of memory.
 	OOMKilled   bool
 	MemoryLimit int64 // in bytes, zero for none
@@ -82,7 +84,7 @@ func (x Exit) describe() (state api.TaskState, text, output string) {
 		return state, "starting container failed: " + x.Error, ""
 	}
 	if x.NeverHealthyIn > 0 {
-		text += neverHealthy(x.NeverHealthyIn)
+		text += x.neverHealthy()
 	}
 	switch {
 	case x.OOMKilled && x.Code == Killed && !x.Unhealthy:
@@ -99,11 +101,14 @@ func (x Exit) describe() (state api.TaskState, text, output string) {
 	return state, text, output
 }
 
-// neverHealthy advises a start period that is well above the time that a container had. Docker Compose stops no
-// unhealthy container, so many compose files have none.
-func neverHealthy(allowed time.Duration) string {
-	return fmt.Sprintf(": never healthy in %s; if it needs longer to start, set `start_period: %dm` in its healthcheck",
-		allowed, max(5, 3*int(allowed.Minutes())))
+// neverHealthy advises a start period that is well above the time that a container had, unless it was listening already.
+// Docker Compose stops no unhealthy container, so many compose files have none.
+func (x Exit) neverHealthy() string {
+	advice := fmt.Sprintf("if it needs longer to start, set `start_period: %dm`", max(5, 3*int(x.NeverHealthyIn.Minutes())))
+	if x.missedLocalhost() {
+		advice = fmt.Sprintf("it listens at port %d only on IPv4, but localhost can be the IPv6 address ::1, so use 127.0.0.1", x.IPv4OnlyPort)
+	}
+	return fmt.Sprintf(": never healthy in %s; %s in its healthcheck", x.NeverHealthyIn, advice)
 }
 
 // Reason returns the reason for the Status of the task.

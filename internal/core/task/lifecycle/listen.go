@@ -112,6 +112,14 @@ func (l Listeners) Met(sockets []Socket) bool {
 	return l.None() || slices.ContainsFunc(l.ports, listens)
 }
 
+// Initializing reports whether the server that has passed a probe at a TCP port is a temporary one, as a database runs
+// while it creates its users. The task then listens only on loopback. A program that serves no other task may also have
+// an HTTP probe there, so that counts only at a port that is expected.
+func (l Listeners) Initializing(port uint16, isHTTP bool, sockets []Socket) bool {
+	isReachable := func(s Socket) bool { return s.Protocol == tcp && !s.Addr.Addr().Unmap().IsLoopback() }
+	return !slices.ContainsFunc(sockets, isReachable) && (!isHTTP || slices.Contains(l.ports, Port{tcp, port}))
+}
+
 // OnlyTCP returns the TCP port among ports if there is exactly one, and otherwise zero.
 func OnlyTCP(ports []Port) uint32 {
 	ports = slices.DeleteFunc(slices.Clone(ports), func(p Port) bool { return p.Protocol != tcp })

@@ -103,3 +103,23 @@ func TestNotListening(t *testing.T) {
 		}
 	}
 }
+
+func TestInitializing(t *testing.T) {
+	exposes := Expected(new(api.Task), []Port{{tcp, 8123}})
+	for name, c := range map[string]struct {
+		port    uint16
+		isHTTP  bool
+		sockets []Socket
+		want    bool
+	}{
+		"a temporary server":      {27017, false, listeningAt("127.0.0.1:27017", "127.0.0.11:53"), true},
+		"a temporary HTTP server": {8123, true, listeningAt("[::1]:8123"), true},
+		"the final server":        {27017, false, listeningAt("0.0.0.0:27017"), false},
+		"a private port":          {8123, false, listeningAt("127.0.0.1:8123", "[::]:80"), false},
+		"a worker's health page":  {9000, true, listeningAt("127.0.0.1:9000"), false},
+	} {
+		if got := exposes.Initializing(c.port, c.isHTTP, c.sockets); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"errors"
+	"path"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -44,7 +45,7 @@ func (p *Payloads) Expand(templating *api.Driver, data []byte) ([]byte, error) {
 
 func (p *Payloads) secret(target string) (string, error) {
 	for _, ref := range p.container.GetSecrets() {
-		if ref.GetFile().GetName() == target {
+		if isFile(ref.GetFile(), "/run/secrets", target) {
 			if data, ok := p.secrets[ref.GetSecretId()]; ok {
 				return string(data), nil
 			}
@@ -55,13 +56,24 @@ func (p *Payloads) secret(target string) (string, error) {
 
 func (p *Payloads) config(target string) (string, error) {
 	for _, ref := range p.container.GetConfigs() {
-		if ref.GetFile().GetName() == target {
+		if isFile(ref.GetFile(), "/", target) {
 			if data, ok := p.configs[ref.GetConfigId()]; ok {
 				return string(data), nil
 			}
 		}
 	}
 	return "", missing("config target " + target)
+}
+
+// isFile reports whether a name leads to the file of a secret or config, which may be nil. Relative paths begin at dir.
+func isFile(file *api.FileTarget, dir, name string) bool {
+	absolute := func(name string) string {
+		if path.IsAbs(name) {
+			return path.Clean(name)
+		}
+		return path.Join(dir, name)
+	}
+	return file != nil && absolute(file.GetName()) == absolute(name)
 }
 
 func (p *Payloads) env(name string) (string, error) {

@@ -34,6 +34,8 @@ func TestPayloadPlaceholders(t *testing.T) {
 	golang := &api.Driver{Name: TemplateDriver}
 	for text, want := range map[string]string{
 		`{{secret "password"}}`:                          "hunter2",
+		`{{secret "/run/secrets/password"}}`:             "hunter2",
+		`{{config "etc/conf"}}`:                          "port=80",
 		`{{config "/etc/conf"}}`:                         "port=80",
 		`{{env "MODE"}}`:                                 "web-x", // expanded first
 		`{{env "PLAIN"}}`:                                "1",

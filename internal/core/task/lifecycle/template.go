@@ -106,6 +106,12 @@ func endless(list *parse.ListNode, ranges int) bool {
 	})
 }
 
+// SlotZeroLabel marks a task in the first slot of a replicated job. Its record is otherwise like that of a global job's
+// task, which has no slot.
+const SlotZeroLabel = "skep.slot-zero"
+
+func isSlotZero(task *api.Task) bool { return task.GetAnnotations().GetLabels()[SlotZeroLabel] != "" }
+
 // dataOf returns the dot of a task's templates.
 func dataOf(task *api.Task, node TemplateNode) templateData {
 	var data templateData
@@ -113,7 +119,7 @@ func dataOf(task *api.Task, node TemplateNode) templateData {
 	data.Service.Labels = task.GetServiceAnnotations().GetLabels()
 	data.Node = node
 	data.Task.ID, data.Task.Name, data.Task.Slot = task.GetId(), model.TaskName(task), node.ID
-	if task.GetSlot() != 0 {
+	if task.GetSlot() != 0 || isSlotZero(task) {
 		data.Task.Slot = fmt.Sprint(task.GetSlot())
 	}
 	return data
@@ -127,7 +133,15 @@ func Expand(task *api.Task, node TemplateNode) (*api.ContainerSpec, error) {
 	if spec == nil {
 		return nil, fmt.Errorf("task %s has no container spec", task.GetId())
 	}
-	err := eachTemplate(spec, func(text string) (string, error) { return expandWith(text, data, nil) })
+	// The volumes of slot 0 have always been named after the node, and managers and older workers must agree on them.
+	ofVolumes := data
+	if task.GetSlot() == 0 {
+		ofVolumes.Task.Slot = node.ID
+	}
+	with := func(data templateData) texter {
+		return func(text string) (string, error) { return expandWith(text, data, nil) }
+	}
+	err := eachTemplate(spec, with(data), with(ofVolumes))
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +151,7 @@ func Expand(task *api.Task, node TemplateNode) (*api.ContainerSpec, error) {
 // CheckTemplates executes the templates in a container spec with empty values, to report syntax errors and unknown
 // fields when a service is created instead of on every node.
 func CheckTemplates(spec *api.ContainerSpec) error {
-	return eachTemplate(proto.CloneOf(spec), func(text string) (string, error) {
+	check := func(text string) (string, error) {
 		if !strings.Contains(text, "{{") {
 			return text, nil
 		}
@@ -146,11 +160,13 @@ func CheckTemplates(spec *api.ContainerSpec) error {
 			return "", err
 		}
 		return execute(t.Option("missingkey=zero"), templateData{}) // the service may have the label
-	})
+	}
+	return eachTemplate(proto.CloneOf(spec), check, check)
 }
 
-// eachTemplate replaces every string in a container spec that may be a template with the result of f.
-func eachTemplate(spec *api.ContainerSpec, f func(string) (string, error)) error {
+// eachTemplate replaces every string in a container spec that may be a template with the result of f, or in the mount
+// of a volume with that of inVolume.
+func eachTemplate(spec *api.ContainerSpec, f, inVolume texter) error {
 	for i, env := range spec.GetEnv() {
 		name, value, ok := strings.Cut(env, "=")
 		if !ok {
@@ -170,7 +186,11 @@ func eachTemplate(spec *api.ContainerSpec, f func(string) (string, error)) error
 		spec.Hostname = expanded
 	}
 	for _, mount := range spec.GetMounts() {
-		if err := eachMountTemplate(mount, f); err != nil {
+		expand := f
+		if mount.GetType() == api.Mount_VOLUME || mount.GetType() == api.Mount_CLUSTER {
+			expand = inVolume
+		}
+		if err := eachMountTemplate(mount, expand); err != nil {
 			return fmt.Errorf("expanding mounts failed: %w", err)
 		}
 	}

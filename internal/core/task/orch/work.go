@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
@@ -243,6 +244,9 @@ func NewTask(s *api.Service, c *api.Cluster, slot uint64, nodeID string, desired
 	}
 	if model.IsJob(s.GetSpec()) {
 		t.JobIteration = &api.Version{Index: s.GetJobStatus().GetJobIteration().GetIndex()}
+	}
+	if s.GetSpec().GetReplicatedJob() != nil && slot == 0 {
+		model.SetTaskLabel(t, lifecycle.SlotZeroLabel, "true")
 	}
 	return t
 }
