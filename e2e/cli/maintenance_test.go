@@ -30,7 +30,7 @@ func TestMaintenance(t *testing.T) {
 	s.LoadImages(t)
 	s.Docker(t, "m1", "service", "create", "--detach", "--name", "db", "--constraint", "node.labels.disk==ssd", "--no-resolve-image", testimage.V1)
 	harness.Eventually(t, 30*time.Second, "the task runs", func() error { return harness.Contains(want("m1", "ls", true), "1/1") })
-	want("m1", "nodes set w1 --label-rm disk", false, "db: 1 task will stop on node w1", "nothing was changed")
+	want("m1", "nodes set w1 --label-rm disk", false, "db: 1 task must leave node w1", "nothing was changed")
 	want("m1", "nodes set w1 --label-rm zone --availability pause", true, "availability pause, and 1 label")
 	want("m1", "nodes set w1 --label-rm zone", false, `no label "zone"`)
 

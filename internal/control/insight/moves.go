@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 	"github.com/skep-dev/skep/internal/core/task/rebalance"
 )
 
@@ -25,7 +26,7 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 		if t == nil {
 			continue
 		}
-		cause := "which is drained"
+		cause := "which " + orch.WhyLeave(s.Node(t.GetNodeId()))
 		if target := workload.MoveTo(t); s.Node(target) != nil {
 			cause = "for the less busy node " + model.NodeName(s.Node(target))
 		} else if target != "" {

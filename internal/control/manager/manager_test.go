@@ -579,9 +579,21 @@ func TestUnplaceableReportsWhyAndIsPlacedLater(t *testing.T) {
 		}
 		s.editNode(nodeID(1), func(n *api.Node) { n.Spec.Annotations.Labels["disk"] = "ssd" })
 		s.want(1, "a")
-		// And thrown out again, with nowhere to go.
+		// It leaves a node that loses the label only when another one has it.
 		s.editNode(nodeID(1), func(n *api.Node) { delete(n.Spec.Annotations.Labels, "disk") })
-		s.want(0, "a")
+		runsOn := func(node string) bool {
+			time.Sleep(time.Minute)
+			return slices.ContainsFunc(slices.Collect(s.state.View().TasksByNode(node)), func(t *api.Task) bool {
+				return t.GetStatus().GetState() == api.TaskState_RUNNING
+			})
+		}
+		if !runsOn(nodeID(1)) {
+			t.Error("the task has stopped with nowhere to go")
+		}
+		s.editNode(nodeID(0), func(n *api.Node) { n.Spec.Annotations.Labels["disk"] = "ssd" })
+		if !runsOn(nodeID(0)) || runsOn(nodeID(1)) {
+			t.Error("the task has not moved")
+		}
 	})
 }
 

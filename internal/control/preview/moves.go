@@ -34,7 +34,7 @@ func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]
 	for _, t := range v.Tasks {
 		if n := s.Node(t.GetNodeId()); n != nil {
 			v.Nodes[n.GetId()] = n
-			displaced = displaced || workload.MoveTo(t) != "" || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+			displaced = displaced || workload.MoveTo(t) != "" || orch.MustLeave(n, service, t)
 		}
 	}
 	if !displaced {

@@ -69,8 +69,8 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		there[t.GetServiceId()]++
 	}
 	left := map[string]*api.Task{} // by id, as they will be
-	if updated.GetSpec().GetAvailability() == api.NodeSpec_DRAIN {
-		for _, t := range v.Tasks {
+	for _, t := range v.Tasks {
+		if orch.MustLeave(updated, v.Services[t.GetServiceId()], t) {
 			left[t.GetId()] = model.Clone(t)
 			left[t.GetId()].DesiredState = api.TaskState_SHUTDOWN
 		}
@@ -94,9 +94,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		m.Leave++
 		m.Outage = !m.StartFirst && stopsAll(v.Services[t.GetServiceId()].GetSpec(), m.Leave)
 	}
-	if updated.GetSpec().GetAvailability() == api.NodeSpec_DRAIN {
-		planData(s, updated, moves)
-	}
+	planData(s, updated, moves)
 	settle(s, updated, left, moves, now)
 	for service := range s.Services() {
 		constraints, err := teams.Constraints(s, service.GetSpec())

@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -17,19 +16,18 @@ import (
 	"github.com/skep-dev/skep/internal/core/task/placement"
 )
 
-// planData adds the slots whose data a drain of a node would move, also those without a task. It knows only what the state
-// shows, not what the nodes would refuse.
-func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) {
+// planData adds the slots whose data would move off an updated node, also those without a task. It knows only what the
+// state shows, not what the nodes would refuse.
+func planData(s *store.Snapshot, updated *api.Node, moves map[string]*NodeMove) {
 	for _, record := range volumes.List(s, "") {
-		service := volumes.Service(s, record)
-		moved := volumespec.MovesData(service.GetSpec().GetAnnotations(), service.GetSpec().GetTask())
-		if record.GetCurrent().GetNodeId() != drained.GetId() || !moved || transfers.IsIdle(s, record) {
+		if record.GetCurrent().GetNodeId() != updated.GetId() || !transfers.Leaves(s, updated, record) {
 			continue
 		}
+		service := volumes.Service(s, record)
 		m := cmp.Or(moves[service.GetId()], newMove(s, service))
 		moves[service.GetId()] = m
 		m.takeData()
-		if orch.Lost(drained) {
+		if orch.Lost(updated) {
 			m.Blocked = "its data cannot move while the node is down"
 		}
 		if m.Blocked != "" || transfers.Active(s, record) != nil {

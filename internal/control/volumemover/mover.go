@@ -18,6 +18,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -161,7 +163,9 @@ func concerns(e model.Event) bool {
 		return volumespec.MovesData(o.GetSpec().GetAnnotations(), o.GetSpec().GetTask())
 	case *api.Node:
 		old, _ := e.Old.(*api.Node)
-		return old.GetSpec().GetAvailability() != o.GetSpec().GetAvailability() || old.GetStatus().GetState() != o.GetStatus().GetState()
+		sameStatus := old.GetStatus().GetState() == o.GetStatus().GetState() && old.GetStatus().GetAddr() == o.GetStatus().GetAddr()
+		sameProperties := proto.Equal(old.GetSpec(), o.GetSpec()) && proto.Equal(old.GetDescription(), o.GetDescription())
+		return !sameStatus || !sameProperties || old.GetRole() != o.GetRole()
 	case *api.Resource:
 		return o.GetKind() == model.TransferKind || o.GetKind() == model.LevelKind || volumes.Concerns(e)
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/task/affinity"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 	"github.com/skep-dev/skep/internal/core/task/rebalance"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
@@ -51,8 +52,7 @@ func (e *evaluation) blockedMove(v *api.Service, s *slot) (why string, since tim
 		return "", time.Time{}
 	}
 	from := s.last(func(t *api.Task) bool {
-		return wanted(t) && !ended(t) &&
-			(workload.MoveTo(t) != "" || e.State.Node(t.GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN)
+		return wanted(t) && !ended(t) && (workload.MoveTo(t) != "" || orch.MustLeave(e.State.Node(t.GetNodeId()), v, t))
 	})
 	if from == nil {
 		return "", time.Time{}

@@ -6,19 +6,27 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 // transferProblems reports the data that a drain cannot move.
 func transferProblems(e *evaluation) []*skepv1.Problem {
 	var blocked Groups
-	for _, d := range transfers.Drains(e.State) {
+	records := make([]*api.Service, len(e.services))
+	for i, v := range e.services {
+		records[i] = v.record
+	}
+	for _, d := range transfers.DrainsOf(e.State, slices.Values(records)) {
 		if why := d.Failure(); why != "" {
-			blocked.Add("node "+d.Record.GetCurrent().GetHostname()+" is drained, but "+why, d.Record.GetService(), timeOf(d.Last.GetEndedAt()))
+			home := d.Record.GetCurrent()
+			text := "node " + home.GetHostname() + " " + orch.WhyLeave(e.State.Node(home.GetNodeId())) + ", but " + why
+			blocked.Add(text, d.Record.GetService(), timeOf(d.Last.GetEndedAt()))
 		}
 	}
 	return blocked.Problems(Type{problemcode.VolumeMoveBlocked, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
@@ -33,7 +41,8 @@ func transferNotes(s *store.Snapshot, service string) []string {
 	for _, d := range transfers.Drains(s) {
 		if slot := volumes.SlotName(d.Record); strings.EqualFold(d.Record.GetService(), service) {
 			leaving[slot] = true
-			notes = append(notes, slot+" is to leave node "+d.Record.GetCurrent().GetHostname()+", which is drained: "+
+			home := d.Record.GetCurrent()
+			notes = append(notes, slot+" is to leave node "+home.GetHostname()+", which "+orch.WhyLeave(s.Node(home.GetNodeId()))+": "+
 				cmp.Or(d.Wait, d.Failure(), "its data is about to move"))
 		}
 	}

@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"iter"
 	"slices"
 	"strings"
 
@@ -10,14 +11,38 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
-// Leaving reports whether a drain moves the data of a slot. The record may be nil.
+// Leaving reports whether the data of a slot moves off its node, as in a drain. The record may be nil.
 func Leaving(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
-	n := s.Node(record.GetCurrent().GetNodeId())
+	return Leaves(s, s.Node(record.GetCurrent().GetNodeId()), record)
+}
+
+// Leaves is Leaving for a version of the slot's node that need not be stored.
+func Leaves(s *store.Snapshot, n *api.Node, record *skepv1.SlotVolumes) bool {
 	spec := volumes.Service(s, record).GetSpec()
-	isDrained := n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
-	return isDrained && volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) && !IsIdle(s, record)
+	return volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) && mustLeave(s, n, record) && !IsIdle(s, record)
+}
+
+// mustLeave reports whether a node is drained, or no longer meets the constraints of a replica's last task there.
+func mustLeave(s *store.Snapshot, n *api.Node, slot volumes.Slot) bool {
+	if n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN {
+		return true
+	}
+	service := volumes.Service(s, slot)
+	if !isConstrained(service.GetSpec()) {
+		return false
+	}
+	there := slices.DeleteFunc(volumes.Tasks(s, slot), func(t *api.Task) bool { return t.GetNodeId() != n.GetId() })
+	byAge := func(a, b *api.Task) int {
+		return a.GetMeta().GetCreatedAt().AsTime().Compare(b.GetMeta().GetCreatedAt().AsTime())
+	}
+	return len(there) > 0 && orch.ViolatesConstraints(n, service, slices.MaxFunc(there, byAge))
+}
+
+func isConstrained(spec *api.ServiceSpec) bool {
+	return spec.GetReplicated() != nil && len(spec.GetTask().GetPlacement().GetConstraints()) > 0
 }
 
 // IsIdle reports whether a drain leaves a slot's implicit volumes behind: scaling has removed the slot, or the node is
@@ -27,7 +52,7 @@ func IsIdle(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	return !volumespec.GuardsData(volumes.Service(s, record).GetSpec().GetAnnotations()) && (isDown || volumes.Surplus(s, record))
 }
 
-// Drain is a slot whose data is to leave a drained node.
+// Drain is a slot whose data is to leave a node that is drained, or no longer meets its constraints.
 type Drain struct {
 	Record *skepv1.SlotVolumes
 	// Last is its transfer in progress, or the failure of its last move for a drain. It may be nil.
@@ -36,21 +61,24 @@ type Drain struct {
 	Wait string
 }
 
-// Drains returns the slots whose data is to leave drained nodes. One slot of a service moves at a time, and the next when
+// Drains returns the slots whose data is to leave their nodes. One slot of a service moves at a time, and the next when
 // its task is ready.
-func Drains(s *store.Snapshot) []Drain {
+func Drains(s *store.Snapshot) []Drain { return DrainsOf(s, s.Services()) }
+
+// DrainsOf is Drains for some services.
+func DrainsOf(s *store.Snapshot, services iter.Seq[*api.Service]) []Drain {
 	drained := false
 	for n := range s.Nodes() {
 		drained = drained || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 	}
-	if !drained {
-		return nil
-	}
 	var names []string
-	for service := range s.Services() {
-		if spec := service.GetSpec(); volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) {
+	for service := range services {
+		if spec := service.GetSpec(); (drained || isConstrained(spec)) && volumespec.MovesData(spec.GetAnnotations(), spec.GetTask()) {
 			names = append(names, model.NameOf(service))
 		}
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	slices.Sort(names)
 	var records []*skepv1.SlotVolumes
@@ -100,4 +128,9 @@ func (d Drain) Failure() string {
 		return ""
 	}
 	return "its data cannot move: " + d.Last.GetError()
+}
+
+// isStillDue reports whether the source of a drain's move still has to be left.
+func isStillDue(s *store.Snapshot, from *api.Node, t *skepv1.VolumeTransfer) bool {
+	return slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool { return mustLeave(s, from, slot) })
 }

@@ -40,7 +40,7 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 		return ""
 	case HasSource(t) && from == nil:
 		return "node " + t.GetFrom() + " was removed"
-	case t.GetDrain() && t.GetStep() == skepv1.VolumeTransfer_COPYING && from.GetSpec().GetAvailability() != api.NodeSpec_DRAIN:
+	case t.GetDrain() && t.GetStep() == skepv1.VolumeTransfer_COPYING && !isStillDue(s, from, t):
 		return Canceled
 	case len(t.GetSlots()) > 0 && from != to && to.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
 		return "node " + t.GetTo() + " is drained or paused"

@@ -373,3 +373,34 @@ func TestStalledTransferKeepsItsLastError(t *testing.T) {
 		t.Errorf("the action is %d (%s)", action, why)
 	}
 }
+
+func TestDataLeavesANodeThatStopsMeetingAConstraint(t *testing.T) {
+	w := newWorld(t)
+	avoid := func(s *api.ServiceSpec) {
+		s.Task.Placement = &api.Placement{Constraints: []string{"node.labels.old!=yes"}}
+	}
+	w.service("db", 1, "data", avoid)
+	w.service("edited", 1, "other")
+	edited := model.Clone(w.s.Service("edited"))
+	avoid(edited.GetSpec())
+	w.put(edited)
+	label := func(value string) {
+		w.editNode("n1", func(n *api.Node) { n.Spec.Annotations = &api.Annotations{Labels: map[string]string{"old": value}} })
+	}
+	label("yes")
+	if list := transfers.Drains(w.s); len(list) != 1 || list[0].Record.GetService() != "db" {
+		t.Fatalf("to leave: %v", list)
+	}
+	move, err := w.plan("db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.write(func(tx *store.Tx) error { return transfers.Begin(tx, rand.Reader, move) })
+	if why := transfers.Check(w.s, move); why != "" {
+		t.Errorf("the move ends: %s", why)
+	}
+	label("no")
+	if why := transfers.Check(w.s, move); why != transfers.Canceled {
+		t.Errorf("after the label has returned: %q", why)
+	}
+}

@@ -44,7 +44,7 @@ func liveInactive(i *item) bool { return i.live() && workload.Inactive(i.Task) }
 
 // usable reports whether an inactive task could take over.
 func (w *work) usable(i *item) bool {
-	return workload.Ready(i.Task) && !w.nodeLost(i) && !w.nodeDrained(i)
+	return workload.Ready(i.Task) && !w.nodeLost(i) && !w.mustLeave(i)
 }
 
 // activate gives an inactive task the traffic of its slot. An older task becomes inactive; a newer one has been rolled

@@ -62,10 +62,10 @@ func (w *work) findCanaries(slots []*slot) {
 	}
 }
 
-// lostItsNode reports whether a task's node is lost or drained, or has made it fail.
+// lostItsNode reports whether a task's node is lost, may no longer run it, or has made it fail.
 func (w *work) lostItsNode(i *item) bool {
 	failedByNode := i.stopped() && i.because(reason.NodeFault)
-	return w.nodeLost(i) || w.nodeDrained(i) || failedByNode
+	return w.nodeLost(i) || w.mustLeave(i) || failedByNode
 }
 
 // fitsCanaryPhase reports whether a canary has another task in its slot, and is of the kind that the service asks for.

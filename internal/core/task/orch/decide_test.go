@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/task/containeropt"
+	"github.com/skep-dev/skep/internal/core/task/lifecycle"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
@@ -155,27 +156,16 @@ func TestEnforce(t *testing.T) {
 		desired api.TaskState // RUNNING unless set
 	}{
 		{name: "fits", want: none},
-		{name: "constraint is met", service: func(s *api.Service) { constrain(s, "node.labels.x==1") }, want: none},
-		{name: "constraint is not met", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, task: unmet, want: stopped},
-		{name: "a new constraint is the update's business", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, want: none},
+		{name: "an unmet constraint moves it", service: func(s *api.Service) { constrain(s, "node.labels.x==2") }, task: unmet, want: none},
 		{
-			name: "constraint of a fenced service is not met", task: unmet, want: none, desired: api.TaskState_SHUTDOWN,
-			service: func(s *api.Service) {
-				constrain(s, "node.labels.x==2")
-				label(s.Spec.Annotations, FenceLabel, "true")
-			},
+			name: "a fenced service reserves more", task: reserve(5, 8), want: none, desired: api.TaskState_SHUTDOWN,
+			service: func(s *api.Service) { label(s.Spec.Annotations, FenceLabel, "true") },
 		},
+		{name: "paused", task: reserve(5, 8), node: func(n *api.Node) { n.Spec.Availability = api.NodeSpec_PAUSE }, want: none},
+		{name: "down", task: reserve(5, 8), node: func(n *api.Node) { n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN} }, want: none},
 		{
-			name: "paused", task: unmet, service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
-			node: func(n *api.Node) { n.Spec.Availability = api.NodeSpec_PAUSE }, want: none,
-		},
-		{
-			name: "down", task: unmet, service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
-			node: func(n *api.Node) { n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN} }, want: none,
-		},
-		{
-			name: "the task is to stop as it is", service: func(s *api.Service) { constrain(s, "node.labels.x==2") },
-			task: func(t *api.Task) { unmet(t); t.DesiredState = api.TaskState_REMOVE }, want: none, desired: api.TaskState_REMOVE,
+			name: "the task is to stop as it is", want: none, desired: api.TaskState_REMOVE,
+			task: func(t *api.Task) { reserve(5, 8)(t); t.DesiredState = api.TaskState_REMOVE },
 		},
 		{name: "in a closed network", task: inNetwork("closed"), want: stopped},
 		{name: "in an open network", task: inNetwork("open"), want: none},
@@ -344,5 +334,22 @@ func BenchmarkScaleByOne(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		Decide(v, start().Add(time.Hour))
+	}
+}
+
+func TestSlotInTemplatesOfJobs(t *testing.T) {
+	for want, mode := range map[string]*api.ServiceSpec{
+		"0":  {Mode: &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}},
+		"n1": {Mode: &api.ServiceSpec_GlobalJob{GlobalJob: new(api.GlobalJob)}},
+	} {
+		const slot = "{{.Task.Slot}}"
+		mode.Task = &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+			Env: []string{"SHARD=" + slot}, Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: slot}},
+		}}}
+		task := NewTask(&api.Service{Spec: mode}, nil, 0, "n1", api.TaskState_READY, "t1", start())
+		c, err := lifecycle.Expand(task, lifecycle.TemplateNode{ID: "n1"})
+		if err != nil || c.GetEnv()[0] != "SHARD="+want || c.GetMounts()[0].GetSource() != "n1" {
+			t.Errorf("%v, %v; want the slot %s, and the volume n1", c, err, want)
+		}
 	}
 }

@@ -25,11 +25,13 @@ func (w *work) nodeDrained(i *item) bool {
 	return w.Nodes[i.GetNodeId()].GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 }
 
-// paced reports whether a task on a drained node keeps running for now. Only ready tasks do, and those whose data
+// paced reports whether a task that must leave its node keeps running for now. Only ready tasks do, and those whose data
 // moves first.
 func (w *work) paced(i *item) bool {
 	n, spec := w.Nodes[i.GetNodeId()], w.service.GetSpec()
 	switch drain := nodespec.DrainOf(n); {
+	case w.violatesConstraints(i):
+		return workload.Ready(i.Task) || volumespec.MovesData(spec.GetAnnotations(), i.GetSpec())
 	case volumespec.KeepsUntilMoved(n, spec.GetAnnotations(), i.GetSpec()):
 		return true
 	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !workload.Ready(i.Task) || drain == nodespec.DrainForced:

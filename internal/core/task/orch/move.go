@@ -13,9 +13,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
-// This file moves healthy tasks to other nodes, for drains, rebalancing and affinity. A move follows the service's
-// update settings, and shares their parallelism with updates. Until the replacement takes over, it is set aside, so
-// that the other rules see a slot with one task.
+// This file moves healthy tasks to other nodes, for drains, constraints, rebalancing and affinity. A move follows the
+// service's update settings, and shares their parallelism with updates. Until the replacement takes over, it is set
+// aside, so that the other rules see a slot with one task.
 
 const (
 	// startTimeout is how long a replacement or a canary may take to become ready.
@@ -31,14 +31,14 @@ type move struct{ from, to *item }
 
 // displaced reports whether a task is to move. One whose data moves with it is left to core/storage/transfers.
 func (w *work) displaced(i *item) bool {
-	return w.nodeDrained(i) && !volumespec.MovesData(w.service.GetSpec().GetAnnotations(), i.GetSpec()) || workload.MoveTo(i.Task) != ""
+	return w.mustLeave(i) && !volumespec.MovesData(w.service.GetSpec().GetAnnotations(), i.GetSpec()) || workload.MoveTo(i.Task) != ""
 }
 
 // rebalanced reports whether a task is to move only because another node is better. Such a move is abandoned if it
 // cannot proceed; the others wait.
 func (w *work) rebalanced(i *item) bool {
 	target := workload.MoveTo(i.Task)
-	return target != "" && target != workload.AnyNode && !w.nodeDrained(i)
+	return target != "" && target != workload.AnyNode && !w.mustLeave(i)
 }
 
 // moveConfig returns the settings of moves.
@@ -89,7 +89,7 @@ func (w *work) continueMove(s *slot) {
 	from, to := s.move.from, s.move.to
 	obstacle := w.obstacleTo(workload.StoppedForMove, w.moveConfig())
 	switch {
-	case !w.displaced(from), w.nodeDrained(to), w.updates(s) && !model.Started(to.Task):
+	case !w.displaced(from), w.mustLeave(to), w.updates(s) && !model.Started(to.Task):
 		w.cancelMove(s)
 	case to.stopped(), w.nodeLost(to), w.rebalanced(from) && refused(to),
 		!refused(to) && !w.prepared(to) && w.due(w.heldSince(to).Add(startTimeout)):

@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/network/netpolicy"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/reason"
-	"github.com/skep-dev/skep/internal/core/task/constraint"
 )
 
 // NodeView is the complete input of the deciders that act on one node's tasks.
@@ -65,13 +64,13 @@ func Orphan(v NodeView, now time.Time) model.Plan {
 // The status messages of a task that is evicted from its node.
 const (
 	rejectedMessage = "task rejected by constraint enforcer"
-	rejectedReason  = "assigned node no longer meets constraints"
+	resourcesReason = "assigned node no longer has the resources that the task reserves"
 	policyReason    = "assigned node does not enforce the policies of the task's networks"
 )
 
-// Enforce rejects the tasks that an active node may no longer run because its labels or resources changed. A rejected
-// task counts as terminated while its node is still stopping it, so the task of a fenced service (FenceLabel) is shut
-// down instead.
+// Enforce rejects the tasks that an active node can no longer run, because it lacks their resources or does not enforce
+// their network policies. A rejected task counts as terminated while its node is still stopping it, so the task of a
+// fenced service (FenceLabel) is shut down instead.
 func Enforce(v NodeView, now time.Time) model.Plan {
 	var p model.Plan
 	if v.Node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE || v.Node.GetStatus().GetState() == api.NodeStatus_DOWN {
@@ -92,17 +91,14 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		if !onNode || !wanted {
 			continue
 		}
-		// If only the service's constraints have changed, the update moves the task once another node can take it.
-		service := v.Services[t.GetServiceId()]
-		allowed := satisfies(v.Node, t.GetSpec()) || service != nil && satisfies(v.Node, service.GetSpec().GetTask())
-		text := rejectedReason
+		text := resourcesReason
 		if !netspec.EnforcesPolicies(v.Node.GetDescription()) && v.needsPolicies(t) {
 			text = policyReason
-		} else if allowed && (takesOverLater(t) || left.take(t)) {
+		} else if takesOverLater(t) || left.take(t) {
 			continue
 		}
 		t = model.Clone(t)
-		if fenced(service) || volumespec.FencedTask(t) {
+		if fenced(v.Services[t.GetServiceId()]) || volumespec.FencedTask(t) {
 			t.DesiredState = api.TaskState_SHUTDOWN
 		} else {
 			t.Status.State = api.TaskState_REJECTED
@@ -114,12 +110,6 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: t})
 	}
 	return p
-}
-
-// satisfies reports whether a node meets the constraints of a spec.
-func satisfies(n *api.Node, spec *api.TaskSpec) bool {
-	constraints, err := constraint.ParseConstraints(spec.GetPlacement().GetConstraints())
-	return err == nil && constraint.MatchAll(constraints, n)
 }
 
 // takesOverLater reports whether a task is held until another has stopped, and may be placed on that one's resources.

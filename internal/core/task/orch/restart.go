@@ -44,12 +44,12 @@ func (w *work) nodeLost(i *item) bool {
 func (w *work) keepsRunning(i *item) bool { return i.running() && !w.mustMove(i) }
 
 // mustMove reports whether a task that should run must be replaced at once: it terminated, or its node is lost, or
-// drained without pacing.
+// it must leave its node without pacing.
 func (w *work) mustMove(i *item) bool {
 	if i.stopped() || w.nodeLost(i) {
 		return true
 	}
-	return w.nodeDrained(i) && !w.paced(i)
+	return w.mustLeave(i) && !w.paced(i)
 }
 
 func (w *work) restartDelay() time.Duration {

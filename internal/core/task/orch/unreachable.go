@@ -62,7 +62,7 @@ func (w *work) release(s *slot, i *item) {
 		w.excludeUnreachable(s, i)
 		return
 	}
-	if !i.stopped() && w.nodeDrained(i) {
+	if !i.stopped() && w.mustLeave(i) {
 		w.label(i, workload.StopReasonLabel, string(workload.StoppedForDrain))
 	}
 	w.desire(i, api.TaskState_SHUTDOWN)

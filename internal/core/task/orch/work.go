@@ -30,6 +30,8 @@ type item struct {
 	// several times.
 	compared comparison
 	differs  bool
+	// violates caches whether the task's node no longer meets its constraints.
+	violates *bool
 }
 
 // comparison holds the inputs to the comparison of a task with its service that can change during a decision.

@@ -787,7 +787,7 @@ func (w *world) checkCompletion(p model.Plan) {
 	for _, t := range tasks {
 		switch i := (&item{Task: t}); {
 		case !i.live(), k.nodeLost(i), k.dirty(i):
-		case w.limit > 0 && k.nodeDrained(i) && k.mustMove(i): // a later part of the plan stops it
+		case w.limit > 0 && k.mustLeave(i) && k.mustMove(i): // a later part of the plan stops it
 		case t.GetStatus().GetState() == api.TaskState_RUNNING:
 			decided[w.place(t)] = true
 		case updates(s, t) && !workload.IsCanary(t):

@@ -118,7 +118,7 @@ func changeNode(ctx context.Context, a *cmdutil.App, name string, yes bool, edit
 	return n, nil
 }
 
-// confirmEvictions asks the user if the new spec of a node would stop tasks.
+// confirmEvictions asks the user if the new spec of a node would make tasks leave it.
 func confirmEvictions(ctx context.Context, a *cmdutil.App, d *client.Client, n swarm.Node) error {
 	moves, err := skepclient.New(d).PlanNode(ctx, n.ID, n.Spec)
 	if err != nil && !errors.Is(err, skepclient.ErrNotSupported) { // Docker Engine has no plans
@@ -126,9 +126,11 @@ func confirmEvictions(ctx context.Context, a *cmdutil.App, d *client.Client, n s
 	}
 	moves = slices.DeleteFunc(moves, func(m skepclient.NodeMove) bool { return m.Leave == 0 })
 	for _, m := range moves {
-		text := fmt.Sprintf("%s: %s will stop on node %s", m.Service, phrase.Plural(m.Leave, "task"), n.Description.Hostname)
+		text := fmt.Sprintf("%s: %s must leave node %s", m.Service, phrase.Plural(m.Leave, "task"), n.Description.Hostname)
 		if m.Wait > 0 && !m.Global {
 			text += fmt.Sprintf(", and %d cannot start elsewhere: %s", m.Wait, m.Why)
+		} else if m.Blocked != "" {
+			text += ", but " + m.Blocked
 		}
 		a.Infof("%s", text)
 	}
