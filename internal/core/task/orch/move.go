@@ -103,7 +103,8 @@ func (w *work) continueMove(s *slot) {
 		}
 		w.noteReplacement(from, to)
 	case !to.heldBack():
-		if w.due(w.changed(to).Add(min(monitorOf(w.moveConfig()), proofTime))) {
+		hasProven := w.due(w.changed(to).Add(min(monitorOf(w.moveConfig()), proofTime)))
+		if hasProven && !w.awaitsRouting(to) {
 			w.finishMove(s)
 		} else {
 			w.noteMove(from, "its replacement has just started")
