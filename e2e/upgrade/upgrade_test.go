@@ -34,6 +34,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	deploymentScenario,
 	anonymousScenario,
 	encryptionScenario,
+	unstartableScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under
