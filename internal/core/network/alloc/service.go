@@ -92,6 +92,10 @@ func (s *State) leaving(v *api.Service, tasks []*api.Task) (list []*network) {
 // before, then any free ones.
 func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 	given := make(map[claim]bool)
+	own := make(map[claim]uint32) // as has counts them, which would search all claims for each port of a range
+	for _, c := range g.claims[g.owner] {
+		own[c]++
+	}
 	for _, wanted := range want.GetSpec().GetPorts() {
 		p := model.Clone(wanted)
 		want.Ports = append(want.Ports, p)
@@ -99,16 +103,18 @@ func (g *grant) publish(v *api.Service, want *api.Endpoint) error {
 			continue
 		}
 		pool, port := g.ports[p.GetProtocol()], uint64(p.GetPublishedPort())
+		c := claim{pool, port}
 		switch ingress := p.GetPublishMode() == api.PortConfig_INGRESS; {
 		case pool == nil:
 			return blocked(Ports, "port %d: unknown protocol %d", p.GetTargetPort(), p.GetProtocol())
-		case ingress && (port > maxPort || !g.want(pool, port)):
+		case ingress && (port > maxPort || pool.held[port] > own[c]):
 			return blocked(Ports, "port %d/%s is published by another service: unpublish it there, or publish this service on another port",
 				port, protocolOf(p))
-		case !ingress:
-			g.hold(pool, port)
+		case own[c] == 0:
+			pool.hold(port)
+			g.added, g.taken, own[c] = append(g.added, c), append(g.taken, false), 1
 		}
-		given[claim{pool, port}] = true
+		given[c] = true
 	}
 	var reserved ports.Set // read when the first port is assigned
 	for _, p := range want.GetPorts() {
