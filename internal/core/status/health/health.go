@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/task/orch"
 )
 
 // The values of the health fields of a swarm, a node and a service.
@@ -126,6 +127,7 @@ type evaluation struct {
 	sites    []routes.Site
 	volumes  volumes.Survey
 	binds    []hostdirs.Finding
+	specs    orch.DirtyCache
 
 	places         *backups.Inventory // see inventory
 	runningBackups []*skepv1.BackupStatus

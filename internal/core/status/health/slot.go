@@ -78,7 +78,7 @@ func isGlobal(v *api.Service) bool {
 
 // current reports whether a task has the spec that its service wants now.
 func (e *evaluation) current(v *api.Service, t *api.Task) bool {
-	return model.IsJob(v.GetSpec()) || !orch.Dirty(v, t, e.State.Node(t.GetNodeId()))
+	return model.IsJob(v.GetSpec()) || !e.specs.Dirty(v, t, e.State.Node(t.GetNodeId()))
 }
 
 // slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run. A task
