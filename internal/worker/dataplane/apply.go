@@ -13,7 +13,6 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/network/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
-	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
 
 // Apply applies an update from the managers and returns when the kernel matches it. An error reports what could not
@@ -146,13 +145,12 @@ func (d *Dataplane) balance(list []netplan.Balance) error {
 		return nil
 	}
 	var errs []error
-	encoded := map[serviceChange]nft.Batch{}
 	for _, s := range d.sandboxes {
 		var mine []netplan.Balance
 		for _, o := range s.Overlays {
 			mine = append(mine, d.balancesIn(s, o, list)...)
 		}
-		errs = append(errs, d.updateServices(s, mine, encoded))
+		errs = append(errs, d.updateServices(s, mine))
 	}
 	return errors.Join(errs...)
 }

@@ -631,7 +631,11 @@ func (d *Dataplane) leave(id string, l lease) error {
 	}
 	errs = append(errs, d.forward(moved), d.policies.Ensure(d.policyPlan(), x))
 	d.policies.SyncFastPath(d.overlaySwitch, d.fastPorts, false)
-	if d.overlaySwitch != nil {
+	needed := d.needed()
+	wasLast := slices.ContainsFunc(l.Overlays, func(o runtime.OverlayRequest) bool {
+		return !slices.Contains(needed, d.want.Network(o.NetworkID))
+	})
+	if d.overlaySwitch != nil && wasLast { // tidying lists the links of all containers
 		errs = append(errs, d.tidySwitch(x))
 	}
 	return errors.Join(append(errs, d.encryption.Tidy(d.encryptionPlan(x), x), d.tidyProbes())...)

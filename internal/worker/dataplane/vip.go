@@ -32,7 +32,8 @@ const vipTable = "skep_vip"
 func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper.Ports) *nft.Ruleset {
 	t := &nftables.Table{Family: f, Name: vipTable}
 	vips, services := vipSets(t)
-	s := &nft.Ruleset{Table: t, Sets: []*nft.Set{vips, services}}
+	backends := backendMap(t)
+	s := &nft.Ruleset{Table: t, Sets: []*nft.Set{vips, services, backends}}
 	output := &nft.Chain{Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest)}
 	if f == nftables.TableFamilyIPv4 && answers.UDP != 0 {
 		resolver := dns.ResolverAddr.As4()
@@ -82,6 +83,7 @@ func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper
 		}
 		vips.Elements = append(vips.Elements, vipElement(b.VIP))
 		services.Elements = append(services.Elements, serviceElement(b.VIP))
+		backends.Elements = append(backends.Elements, backendElements(b, netplan.Balance{})...)
 		s.Chains = append(s.Chains, serviceChain(t, b))
 	}
 	return s
@@ -106,22 +108,16 @@ func serviceElement(vip netip.Addr) nftables.SetElement {
 
 func chainOf(vip netip.Addr) string { return "svc_" + hex.EncodeToString(vip.AsSlice()) }
 
-func serviceChain(t *nftables.Table, b netplan.Balance) *nft.Chain {
-	ch := &nft.Chain{Chain: &nftables.Chain{Name: chainOf(b.VIP), Table: t}}
-	if len(b.Backends) > 0 {
-		ch.Rules = []nft.Rule{nft.ToBackend(b.Backends, 0)}
-	}
-	return ch
-}
-
 // balancer holds the service rules of one sandbox.
 type balancer struct {
 	dns keeper.Ports
-	// by service address
+	// balances is by service address. The backends are in the order of their slots.
 	balances map[netip.Addr]netplan.Balance
 	v4, v6   nft.Watched
 	// updated is set if balances has changed since the rules of v4 and v6 were compiled.
 	updated bool
+	// slotsKnown is set once the order of the backends is that of the kernel.
+	slotsKnown bool
 }
 
 // families returns the rulesets that the sandbox needs; the IPv6 one only once it has had an IPv6 VIP.
@@ -136,7 +132,7 @@ func (b *balancer) families() []*nft.Watched {
 func (b *balancer) plan(balances []netplan.Balance, dns keeper.Ports) {
 	want := map[netip.Addr]netplan.Balance{}
 	for _, v := range balances {
-		want[v.VIP] = v
+		want[v.VIP] = keepSlots(b.balances[v.VIP], v)
 	}
 	sameBackends := func(x, y netplan.Balance) bool { return slices.Equal(x.Backends, y.Backends) }
 	switch {
@@ -199,41 +195,16 @@ func (d *Dataplane) closeSession(id string) {
 	}
 }
 
-// serviceChange identifies the change of one service's rules within an update. All sandboxes of a network need the same,
-// except for the service's own tasks while it has no backends.
-type serviceChange struct {
-	network    string
-	vip, first netip.Addr // first is the first backend
-	known      bool       // the sandbox has rules for the VIP
-}
-
 // updateServices changes some services of a sandbox in one transaction. If the kernel's rules differ from what was
-// expected, all rules are rewritten. encoded caches the changes for other sandboxes. Callers hold mu.
-func (d *Dataplane) updateServices(s *sandbox, changes []netplan.Balance, encoded map[serviceChange]nft.Batch) (err error) {
+// expected, all rules are rewritten. Callers hold mu.
+func (d *Dataplane) updateServices(s *sandbox, changes []netplan.Balance) error {
 	b := &s.balancer
-	if b.balances == nil {
-		return nil // not attached yet; attaching reads the current state
+	if b.balances == nil || len(changes) == 0 {
+		return nil // without balances it is not attached yet; attaching reads the current state
 	}
-	var batch nft.Batch
-	for _, v := range changes {
-		had, known := b.balances[v.VIP]
-		if unchanged := known && !v.Gone && slices.Equal(had.Backends, v.Backends); unchanged || v.Gone && !known {
-			continue
-		}
-		k := serviceChange{network: v.Network, vip: v.VIP, known: known}
-		if len(v.Backends) > 0 {
-			k.first = v.Backends[0]
-		}
-		if encoded[k] == nil {
-			encoded[k], err = nft.Record(func(c *nftables.Conn) error { return changeService(c, v, known) })
-		}
-		if err != nil {
-			return err
-		}
-		batch, b.updated = append(batch, encoded[k]...), true
-		if b.balances[v.VIP] = v; v.Gone {
-			delete(b.balances, v.VIP)
-		}
+	batch, err := nft.Record(func(c *nftables.Conn) error { return b.change(c, changes) })
+	if err != nil {
+		return err
 	}
 	lacksTable := b.v6.Rules == nil && slices.ContainsFunc(changes, hasIPv6)
 	if len(batch) == 0 || !lacksTable && d.commit(s, batch) == nil {
@@ -247,6 +218,25 @@ func (d *Dataplane) updateServices(s *sandbox, changes []netplan.Balance, encode
 		}
 		return errors.Join(errs...)
 	})
+}
+
+// change applies changes to balances, and adds the operations that do the same in the kernel to a transaction.
+func (b *balancer) change(c *nftables.Conn, changes []netplan.Balance) error {
+	for _, v := range changes {
+		had, known := b.balances[v.VIP]
+		v = keepSlots(had, v)
+		if unchanged := known && !v.Gone && slices.Equal(had.Backends, v.Backends); unchanged || v.Gone && !known {
+			continue
+		}
+		if err := errors.Join(changeSlots(c, had, v), changeService(c, v, known)); err != nil {
+			return err
+		}
+		b.balances[v.VIP], b.updated = v, true
+		if v.Gone {
+			delete(b.balances, v.VIP)
+		}
+	}
+	return nil
 }
 
 // changeService adds the operations that update one service to a transaction.
@@ -282,6 +272,9 @@ func changeService(c *nftables.Conn, v netplan.Balance, known bool) error {
 
 // ensure compares the sandbox's rules with the plan, and repairs them if x.Repair is set.
 func (b *balancer) ensure(ns netns.NsHandle, x *kernel.Report, what string) error {
+	if !b.slotsKnown {
+		b.adoptSlots(ns)
+	}
 	if !x.Repair { // a check does not rely on what this process has written
 		b.recheck()
 	}
