@@ -95,7 +95,7 @@ ip route add default via 10.0.0.1`
 
 // sudoUser takes the place of root, as cloud-init arranges it.
 const sudoUser = `
-useradd --create-home --password '*' --harness.Shell /bin/bash cloud
+useradd --create-home --password '*' --shell /bin/bash cloud
 install -D -o cloud /root/.ssh/authorized_keys /home/cloud/.ssh/authorized_keys
 echo 'cloud ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/cloud
 sed -i 's/^/command="echo Please login as the user cloud.; exit 142" /' /root/.ssh/authorized_keys`
