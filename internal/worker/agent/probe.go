@@ -43,6 +43,8 @@ type prober struct {
 	container *container.InspectResponse
 	// starting is the task until its first success, and then nil.
 	starting *api.Task
+	// firstPassed is when the probe first succeeded while the task was starting.
+	firstPassed time.Time
 	// command delivers the result of the command that is running; nil if none is.
 	command  chan error
 	commands sync.WaitGroup
@@ -113,10 +115,13 @@ func (p *prober) checkReachable() error {
 	if p.starting == nil {
 		return nil
 	}
+	if p.firstPassed.IsZero() {
+		p.firstPassed = time.Now()
+	}
 	expected := lifecycle.Expected(p.starting, exposed(p.container), p.m.w.routedPorts(p.starting.GetId())...)
 	sockets, err := p.m.w.cfg.Networks.Listening(p.container.ID)
 	isKnown := err == nil // not if the container has no network of its own, or the kernel does not list sockets
-	if isKnown && expected.Initializing(p.probe.Port, p.probe.Path != "", sockets) {
+	if isKnown && expected.Initializing(p.probe.Port, p.probe.Path != "", time.Since(p.firstPassed), sockets) {
 		return fmt.Errorf("port %d is open only on loopback, where other tasks cannot reach it", p.probe.Port)
 	}
 	p.starting = nil

@@ -43,7 +43,7 @@ func TestProbeWaitsForAReachableServer(t *testing.T) {
 		r.nets = n
 		r.start()
 		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{workload.ReadyLabel: "tcp://:80"}))
-		time.Sleep(time.Minute)
+		time.Sleep(lifecycle.LoopbackWait / 2)
 		r.want("t1", api.TaskState_STARTING, 1, 1)
 		n.onLoopback.Store(false)
 		time.Sleep(5 * time.Second)

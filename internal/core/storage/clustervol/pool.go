@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
 )
 
 // Pool holds the volumes and the tasks that have them, for the scheduler. Create it with NewPool. It is not safe for
@@ -280,8 +281,9 @@ func (r *Request) fit(v *api.Volume, n *api.Node, chosen []*api.VolumeAttachment
 	}
 	if Exclusive(v.GetSpec().GetAccessMode()) {
 		for _, t := range r.pool.byVolume[v.GetId()] {
-			// The tasks of a drained node all leave, and their replacements must not wait for each other.
-			leaves := r.pool.node(t.GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+			// The replacements of tasks that all have to leave their node must not wait for each other.
+			at := r.pool.node(t.GetNodeId())
+			leaves := at.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || at != nil && !constraint.Satisfies(at, t.GetSpec())
 			if t.GetNodeId() != n.GetId() && r.rival(t) && !leaves {
 				return OnAnotherNode
 			}

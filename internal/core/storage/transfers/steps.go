@@ -215,11 +215,20 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 
 // Cancel gives up a transfer at a user's request.
 func Cancel(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	if t.GetDrain() && Leaving(tx.Snapshot(), Record(tx.Snapshot(), t.GetSlots()[0])) {
+	s := tx.Snapshot()
+	if !t.GetDrain() {
+		return Fail(tx, random, t, Canceled)
+	}
+	record := Record(s, t.GetSlots()[0])
+	switch {
+	case !Leaving(s, record):
+		return Fail(tx, random, t, Canceled)
+	case s.Node(record.GetCurrent().GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN:
 		return model.Errorf(model.Precondition, "the drain of node %s would start the move again: "+
 			"cancel it with `skep drain %[1]s --undo`", t.GetFrom())
 	}
-	return Fail(tx, random, t, Canceled)
+	return model.Errorf(model.Precondition, "node %s no longer meets the service's constraints, which would start the move again: "+
+		"restore its labels with `skep nodes set`, or change the constraints", t.GetFrom())
 }
 
 // maxError bounds the error of a transfer, which may come from a node.

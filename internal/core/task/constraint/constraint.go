@@ -168,3 +168,9 @@ func MatchAll(list []Constraint, n *api.Node) bool {
 	}
 	return true
 }
+
+// Satisfies reports whether a node meets the constraints of a spec.
+func Satisfies(n *api.Node, spec *api.TaskSpec) bool {
+	constraints, err := ParseConstraints(spec.GetPlacement().GetConstraints())
+	return err == nil && MatchAll(constraints, n)
+}

@@ -112,12 +112,18 @@ func (l Listeners) Met(sockets []Socket) bool {
 	return l.None() || slices.ContainsFunc(l.ports, listens)
 }
 
-// Initializing reports whether the server that has passed a probe at a TCP port is a temporary one, as a database runs
-// while it creates its users. The task then listens only on loopback. A program that serves no other task may also have
-// an HTTP probe there, so that counts only at a port that is expected.
-func (l Listeners) Initializing(port uint16, isHTTP bool, sockets []Socket) bool {
+// LoopbackWait is how long a server at a port that is not expected may count as a temporary one.
+const LoopbackWait = time.Minute
+
+// Initializing reports whether the server that has passed a probe at a TCP port for some time is a temporary one, as a
+// database runs while it creates its users. The task then listens only on loopback. So does a program that serves no other
+// task: at a port that is not expected, an HTTP probe therefore counts at once, and a TCP probe after LoopbackWait.
+func (l Listeners) Initializing(port uint16, isHTTP bool, passedFor time.Duration, sockets []Socket) bool {
 	isReachable := func(s Socket) bool { return s.Protocol == tcp && !s.Addr.Addr().Unmap().IsLoopback() }
-	return !slices.ContainsFunc(sockets, isReachable) && (!isHTTP || slices.Contains(l.ports, Port{tcp, port}))
+	if slices.ContainsFunc(sockets, isReachable) {
+		return false
+	}
+	return slices.Contains(l.ports, Port{tcp, port}) || !isHTTP && passedFor < LoopbackWait
 }
 
 // OnlyTCP returns the TCP port among ports if there is exactly one, and otherwise zero.

@@ -118,8 +118,12 @@ func TestInitializing(t *testing.T) {
 		"a private port":          {8123, false, listeningAt("127.0.0.1:8123", "[::]:80"), false},
 		"a worker's health page":  {9000, true, listeningAt("127.0.0.1:9000"), false},
 	} {
-		if got := exposes.Initializing(c.port, c.isHTTP, c.sockets); got != c.want {
+		if got := exposes.Initializing(c.port, c.isHTTP, 0, c.sockets); got != c.want {
 			t.Errorf("%s: %t", name, got)
+		}
+		wantLater := c.want && c.port == 8123
+		if got := exposes.Initializing(c.port, c.isHTTP, LoopbackWait, c.sockets); got != wantLater {
+			t.Errorf("%s, later: %t", name, got)
 		}
 	}
 }

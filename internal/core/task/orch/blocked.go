@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/task/constraint"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
@@ -74,7 +75,7 @@ func (w *work) moving(i *item) bool {
 // scheduler makes the exact check.
 func (w *work) roomWithout(old, fresh *item) bool {
 	n := w.Nodes[old.GetNodeId()]
-	if !model.TakesTasks(n) || !satisfies(n, fresh.GetSpec()) {
+	if !model.TakesTasks(n) || !constraint.Satisfies(n, fresh.GetSpec()) {
 		return false
 	}
 	wants := reserved(fresh)

@@ -1,7 +1,11 @@
 package orch
 
 import (
+	"slices"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/task/constraint"
 )
 
@@ -16,7 +20,7 @@ func ViolatesConstraints(n *api.Node, service *api.Service, t *api.Task) bool {
 		return false
 	}
 	isActive := n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE && n.GetStatus().GetState() != api.NodeStatus_DOWN
-	return isActive && !satisfies(n, service.GetSpec().GetTask()) && !satisfies(n, t.GetSpec())
+	return isActive && !constraint.Satisfies(n, service.GetSpec().GetTask()) && !constraint.Satisfies(n, t.GetSpec())
 }
 
 // MustLeave reports whether a task's node is drained, or no longer meets its constraints.
@@ -24,10 +28,21 @@ func MustLeave(n *api.Node, service *api.Service, t *api.Task) bool {
 	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || ViolatesConstraints(n, service, t)
 }
 
-// satisfies reports whether a node meets the constraints of a spec.
-func satisfies(n *api.Node, spec *api.TaskSpec) bool {
-	constraints, err := constraint.ParseConstraints(spec.GetPlacement().GetConstraints())
-	return err == nil && constraint.MatchAll(constraints, n)
+// adoptConstraints gives the service's constraints to the tasks that an update of them has left in place. If their node
+// changes later, their data then moves as that of a new task does.
+func (w *work) adoptConstraints() {
+	want := w.service.GetSpec().GetTask()
+	if !volumespec.MovesData(w.service.GetSpec().GetAnnotations(), want) {
+		return
+	}
+	for _, i := range w.tasks {
+		hasOthers := !slices.Equal(i.GetSpec().GetPlacement().GetConstraints(), want.GetPlacement().GetConstraints())
+		if hasOthers && i.live() && i.GetNodeId() != "" && !w.dirty(i) {
+			spec := model.Clone(i.GetSpec())
+			spec.Placement = want.GetPlacement()
+			w.edit(i).Spec = spec
+		}
+	}
 }
 
 func (w *work) violatesConstraints(i *item) bool {

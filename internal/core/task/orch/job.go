@@ -83,8 +83,9 @@ func (w *work) globalJob() {
 		case n == nil:
 			w.drop(s)
 		case n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || !constraint.MatchAll(constraints, n):
+			ofTeam := constraint.Satisfies(n, &api.TaskSpec{Placement: &api.Placement{Constraints: w.TeamNodes}})
 			for _, i := range s.tasks {
-				if !i.stopped() && !w.paced(i) {
+				if mayFinish := ofTeam && w.paced(i); !i.stopped() && !mayFinish {
 					w.desire(i, api.TaskState_SHUTDOWN)
 				}
 			}

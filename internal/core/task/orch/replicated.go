@@ -12,6 +12,7 @@ import (
 
 // replicated reconciles a replicated service.
 func (w *work) replicated() {
+	w.adoptConstraints()
 	slots := w.slots(false)
 	w.findCanaries(slots)
 	w.switchSets(slots)

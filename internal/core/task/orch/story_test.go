@@ -390,7 +390,7 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: volumespec.GroupPrefix + value, Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, volumespec.StayLabel, value)
-		case "min-ready", "ready", "run-once", "https", "deploy-defaults":
+		case "min-ready", "ready", "run-once", "https", "deploy-defaults", "move":
 			label(spec.Annotations, "skep."+key, value)
 		case "canary":
 			label(spec.Annotations, workload.CanaryLabel, value)

@@ -103,8 +103,9 @@ func (s *State) home(t *api.Task) *home {
 		return nil
 	}
 	if hasImplicit && h.node != nil && !volumespec.OptsOutOfStay(t.GetServiceAnnotations()) {
-		constraints, _ := constraint.ParseConstraints(t.GetSpec().GetPlacement().GetConstraints()) // they are valid
-		h.patient = h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && constraint.MatchAll(constraints, h.node.Node)
+		// If the node has changed rather than the service, the data moves to another node, and the task follows it.
+		dataMoves := volumespec.MovesData(t.GetServiceAnnotations(), t.GetSpec()) && !constraint.Satisfies(h.node.Node, last.GetSpec())
+		h.patient = h.node.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && (dataMoves || constraint.Satisfies(h.node.Node, t.GetSpec()))
 	}
 	return h
 }

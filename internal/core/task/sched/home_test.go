@@ -82,3 +82,42 @@ func TestImplicitVolumeOutlastsReboot(t *testing.T) {
 		}
 	}
 }
+
+// A task whose predecessor has failed waits for the implicit volumes that leave a node, unless its own constraints
+// have changed.
+func TestImplicitVolumeLeavesWithConstraint(t *testing.T) {
+	node := func(id string, labels map[string]string) *api.Node {
+		engine := &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "23"}}
+		return &api.Node{
+			Id: id, Spec: &api.NodeSpec{Annotations: &api.Annotations{Labels: labels}},
+			Status: &api.NodeStatus{State: api.NodeStatus_READY}, Description: &api.NodeDescription{Engine: engine},
+		}
+	}
+	nodes := []*api.Node{node("home", nil), node("other", map[string]string{"disk": "ssd"})}
+	service := &api.Annotations{Name: "shop_db", Labels: map[string]string{stackname.Label: "shop"}}
+	implicit := &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.ImplicitLabel: volumespec.ImplicitKeep}}
+	onSSD := &api.Placement{Constraints: []string{"node.labels.disk==ssd"}}
+	spec := func(placement *api.Placement) *api.TaskSpec {
+		return &api.TaskSpec{Placement: placement, Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+			Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_db.data.{{.Task.Slot}}", Target: "/data", VolumeOptions: implicit}},
+		}}}
+	}
+	for want, before := range map[string]*api.Placement{"": onSSD, "other": nil} {
+		last := &api.Task{
+			Id: "last", ServiceId: "db", Slot: 1, NodeId: "home", ServiceAnnotations: service, Spec: spec(before),
+			DesiredState: api.TaskState_SHUTDOWN, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
+		}
+		next := &api.Task{
+			Id: "next", ServiceId: "db", Slot: 1, ServiceAnnotations: service, Spec: spec(onSSD),
+			DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_PENDING},
+		}
+		var placed string
+		for _, change := range New(slices.Values(nodes), slices.Values([]*api.Task{last, next})).Schedule(time.Unix(1e9, 0)).Changes {
+			task, _ := change.Object.(*api.Task)
+			placed = task.GetNodeId()
+		}
+		if placed != want {
+			t.Errorf("after a task with the placement %v, the next is on %q", before, placed)
+		}
+	}
+}

@@ -12,7 +12,8 @@ import (
 
 // hostNetSysctls are well-known keys below net. that a network namespace lacks, or can only read.
 const hostNetSysctls = `net.core.rmem_max net.core.wmem_max net.core.rmem_default net.core.wmem_default net.core.netdev_max_backlog
-	net.core.default_qdisc net.ipv4.tcp_mem net.ipv4.udp_mem net.nf_conntrack_max`
+	net.core.default_qdisc net.ipv4.tcp_mem net.ipv4.udp_mem net.ipv4.tcp_max_orphans net.core.netdev_budget
+	net.nf_conntrack_max net.netfilter.nf_conntrack_max net.netfilter.nf_conntrack_buckets`
 
 // CheckSysctl refuses a kernel parameter that would change the host. The flags say which namespaces the container shares
 // with it.

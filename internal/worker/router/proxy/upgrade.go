@@ -3,6 +3,7 @@ package proxy
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -92,7 +93,7 @@ func respellWebSocket(h http.Header) {
 
 // exchangeHeaders writes a request and reads the headers of the response, skipping informational ones.
 func (x *exchange) exchangeHeaders(c net.Conn, out *http.Request, timeout time.Duration) (*http.Response, *bufio.Reader, error) {
-	if err := out.Write(c); err != nil {
+	if err := out.Write(stallLimited{c, cmp.Or(timeout, maxUploadStall)}); err != nil {
 		if x.upload == nil || x.upload.broken.Load() {
 			return nil, nil, err
 		}
@@ -107,7 +108,21 @@ func (x *exchange) exchangeHeaders(c net.Conn, out *http.Request, timeout time.D
 	if err != nil {
 		return nil, nil, err
 	}
-	return response, reader, c.SetReadDeadline(time.Time{})
+	return response, reader, c.SetDeadline(time.Time{})
+}
+
+// maxUploadStall is how long a task without a timeout may leave the body of an upgrade request unread.
+const maxUploadStall = time.Minute
+
+// stallLimited fails a write that the other end does not accept in time.
+type stallLimited struct {
+	conn  net.Conn
+	limit time.Duration
+}
+
+func (s stallLimited) Write(p []byte) (int, error) {
+	_ = s.conn.SetWriteDeadline(time.Now().Add(s.limit)) // on a closed connection, the write fails as well
+	return s.conn.Write(p)
 }
 
 // buffered returns a copy of what a reader has read ahead.
