@@ -7,7 +7,8 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// TestLockOfALostNode has a task take a lock in PostgreSQL, and then leave its session idle.
+// TestLockOfALostNode has a task take a lock in PostgreSQL, and then leave its session idle. Its replacement is
+// healthy only once it has the lock.
 func TestLockOfALostNode(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	s := harness.NewSwarm(t, 1, 1)
@@ -22,8 +23,9 @@ func TestLockOfALostNode(t *testing.T) {
 	const image = "skep.example/shop-postgres:15"
 	create("db", "--constraint", "node.hostname==m1", "-e", "POSTGRES_DB=test", "-e", "POSTGRES_PASSWORD=test", image)
 	s.Docker(t, "m1", "node", "update", "--availability", "pause", "m1")
-	create("worker", "--init", "-e", "PGPASSWORD=test", "--entrypoint", "sh", image, "-c",
-		`{ echo 'SELECT pg_advisory_lock(1);'; sleep 1000; } | psql -h db -U postgres test`)
+	create("worker", "--health-cmd", "test -e /tmp/locked", "--health-interval", "1s", "--health-start-period", "10m",
+		"--init", "-e", "PGPASSWORD=test", "--entrypoint", "sh", image, "-c",
+		`{ printf '%s\n' 'SELECT pg_advisory_lock(1);' '\! touch /tmp/locked'; sleep 1000; } | psql -h db -U postgres test`)
 	s.Docker(t, "m1", "node", "update", "--availability", "active", "m1")
 	holder := func() string {
 		out, _ := s.Exec(t, "m1", "db", "psql", "-U", "postgres", "-Atc",

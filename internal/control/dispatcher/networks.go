@@ -33,8 +33,9 @@ type networks struct {
 	routes   *routemap.Map
 	version  uint64 // of table and routes
 	watchers map[string]*watcher
-	leaving  map[string]*leaving // by task
-	checks   map[string]*check   // by id
+	leaving  map[string]*leaving    // by task
+	down     map[string]*time.Timer // by node; see watchOutage
+	checks   map[string]*check      // by id
 	uptake   uptake
 	arrivals arrivals
 	changed  chan struct{} // closed when a condition of await may have changed; nil without waiters
@@ -118,6 +119,10 @@ func (n *networks) begin(cursor *replica.Cursor) {
 	n.keysChanged(n.table.Rekey())
 	n.wakeTaken()
 	n.watchers, n.leaving, n.checks = map[string]*watcher{}, map[string]*leaving{}, map[string]*check{}
+	n.forgetOutages()
+	for node := range s.Nodes() {
+		n.watchOutage(node.GetId(), node)
+	}
 	var routed routemap.Changes
 	n.routes, routed = routemap.New(s)
 	n.routesChanged(routed)
@@ -132,6 +137,7 @@ func (n *networks) begin(cursor *replica.Cursor) {
 func (n *networks) end() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.forgetOutages()
 	n.table, n.routes, n.watchers, n.leaving, n.checks = nil, nil, nil, nil, nil
 	n.arrivals.reset()
 }
@@ -149,6 +155,8 @@ func (n *networks) apply(events []model.Event, s *store.Snapshot) {
 			n.keysChanged(notices)
 		case model.Nodes:
 			n.nodeChanged(e.ID())
+			node, _ := e.New.(*api.Node)
+			n.watchOutage(e.ID(), node)
 		}
 		n.notify(notices)
 		if e.Table != model.Tasks {

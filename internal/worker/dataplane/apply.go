@@ -22,14 +22,14 @@ func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	start := time.Now()
 	d.mu.Lock()
 	ends, err := d.apply(u)
-	sweeps, planErr := d.planSweeps(ends)
+	sweeps, planErr := d.planSweeps(slices.Concat(ends, d.takeUnended()))
 	err = errors.Join(err, planErr)
 	d.broken, d.probed = err != nil, nil
 	close(d.changed)
 	d.changed = make(chan struct{})
 	d.publishAgain()
 	d.mu.Unlock()
-	if err = errors.Join(err, d.sweep(sweeps)); err != nil {
+	if err = errors.Join(err, d.sweep(sweeps, ends...)); err != nil {
 		d.metrics.failed.Inc()
 		d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "network update not programmed", slog.Uint64("version", u.GetVersion()), slog.Any("error", err))
 		return fmt.Errorf("program networks of version %d: %w", u.GetVersion(), err)

@@ -25,8 +25,11 @@ import (
 const (
 	// parallelSweeps is how many namespaces are swept at once. The first sweep of each mostly waits for the kernel.
 	parallelSweeps = 8
-	// deliveryPoll is how often AwaitDelivery looks at a container's sockets.
-	deliveryPoll = 100 * time.Millisecond
+	// deliveryPoll is how often, at first, AwaitDelivery looks at a container's sockets.
+	deliveryPoll = 20 * time.Millisecond
+	// responseWait and finWait limit the wait for a container's clients, and for the mere end of a connection. Any client
+	// can stall, and the container's replacement waits meanwhile.
+	responseWait, finWait = 5 * time.Second, time.Second
 )
 
 // sweep is the work of ending the connections of removed addresses in one namespace.
@@ -74,6 +77,13 @@ func (d *Dataplane) planSweeps(list []netplan.End) (sweeps []sweep, err error) {
 	return sweeps, err
 }
 
+// takeUnended returns the addresses whose sweep has failed in the last update, and that are still free. Callers hold mu.
+func (d *Dataplane) takeUnended() []netplan.End {
+	list := d.unended
+	d.unended = nil
+	return slices.DeleteFunc(list, func(e netplan.End) bool { return d.want.End(e.Network, e.Addr).GetName() != "" })
+}
+
 // hasNewOwner reports whether another container of this node already has the address of a removed endpoint. Tasks arrive
 // on another stream than their endpoints, which can be behind. Callers hold mu.
 func (d *Dataplane) hasNewOwner(e netplan.End) bool {
@@ -112,8 +122,9 @@ func (d *Dataplane) sweepOf(s *sandbox, byNetwork map[string]map[netip.Addr]bool
 	return w, true
 }
 
-// sweep runs the sweeps that planSweeps has returned. Callers do not hold mu.
-func (d *Dataplane) sweep(sweeps []sweep) error {
+// sweep runs the sweeps that planSweeps has returned. If one fails, the next update tries retry once more. Callers do not
+// hold mu.
+func (d *Dataplane) sweep(sweeps []sweep, retry ...netplan.End) error {
 	if len(sweeps) == 0 {
 		return nil
 	}
@@ -125,6 +136,10 @@ func (d *Dataplane) sweep(sweeps []sweep) error {
 	err := group.Wait()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if err != nil {
+		d.unended = retry
+		clear(d.peerSubnets) // the addresses are no longer among the peers
+	}
 	clear(d.ending)
 	d.endingDone.Broadcast()
 	return err
@@ -165,12 +180,14 @@ func (d *Dataplane) AwaitDelivery(ctx context.Context, containerID string) {
 		return // it has no namespace of its own
 	}
 	defer ns.Close() //nolint:errcheck // a read-only descriptor
-	for {
-		if undelivered, _ := kernel.Undelivered(ns); !undelivered { // also if the kernel does not support the query
+	for start := time.Now(); ; {
+		left, _ := kernel.UndeliveredIn(ns) // nothing, if the kernel does not support the query
+		waited := time.Since(start)
+		if pending := left.Requests || left.Responses && waited < responseWait || left.FIN && waited < finWait; !pending {
 			return
 		}
 		select {
-		case <-time.After(deliveryPoll):
+		case <-time.After(max(deliveryPoll, waited/10)):
 		case <-ctx.Done():
 			d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "container has exited, and a peer has not accepted all of its data in time",
 				slog.String("container_id", containerID))

@@ -242,3 +242,32 @@ func TestOnlyPeersOfARemovedTaskAreSwept(t *testing.T) {
 		}
 	}
 }
+
+// The leader gives a task up by changing the key of its endpoints. Its node may have lost only its daemon.
+func TestGivenUpTaskCanReconnect(t *testing.T) {
+	l, near, far := pair(t)
+	_, server := connect(t, far, "10.0.1.2:5432", near, "5432")
+	e := endpointOf(l.nodes[1], "n1", "far", "s1", "10.0.1.4", false)
+	e.Key.TaskId = "far/given-up"
+	l.nodes = l.nodes[:1]
+	l.applyAll(&skepv1.NetworkUpdate{
+		Endpoints: []*skepv1.OverlayEndpoint{e}, RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "n1", TaskId: "far"}},
+	})
+	wantReset(t, "the server", server)
+	client, server := connect(t, far, "10.0.1.2:5432", near, "5432")
+	wantOpen(t, client, server)
+}
+
+func TestStalledClientDoesNotHoldItsServer(t *testing.T) {
+	l, near, far := pair(t)
+	_, own := connect(t, near, "10.0.1.100:80", far, "80")
+	_ = own.SetWriteDeadline(time.Now().Add(time.Second))
+	_, _ = own.Write(make([]byte, 32<<20))
+	_ = own.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	start := time.Now()
+	if l.nodes[1].AwaitDelivery(ctx, "far"); ctx.Err() != nil || time.Since(start) < responseWait {
+		t.Errorf("waited for %s, want %s", time.Since(start), responseWait)
+	}
+}

@@ -130,6 +130,7 @@ type Dataplane struct {
 	sandboxes   map[string]*sandbox       // those on overlay networks, by container id
 	sessions    map[string]*nft.Session   // of sandboxes
 	peerSubnets map[string][]netip.Prefix // those that each sandbox records its peers in
+	unended     []netplan.End             // see takeUnended
 	// ending has the addresses whose connections are being ended outside mu. It is cleared before endingDone is signalled.
 	ending        map[netip.Addr]bool
 	endingDone    sync.Cond

@@ -54,6 +54,8 @@ type View interface {
 type node struct {
 	stored *api.Node // nil while only its tasks are known
 	tasks  map[string]*api.Task
+	// lost is set by SetLost, until the node returns.
+	lost bool
 	// end caches the result of espEnd. It is valid if endKnown is set.
 	end      *espEnd
 	endKnown bool
@@ -68,26 +70,6 @@ func (n *node) keepsSource() bool {
 
 // alive is false for a node that is down. No traffic is routed to its tasks.
 func (n *node) alive() bool { return n.stored.GetStatus().GetState() != api.NodeStatus_DOWN }
-
-// hasGivenUp reports whether the swarm no longer counts on a task of the node, although the node has not reported its
-// end. Such a task has no endpoints, so the other nodes close its connections.
-func (n *node) hasGivenUp(t *api.Task) bool {
-	return !n.alive() && t.GetDesiredState() >= api.TaskState_SHUTDOWN
-}
-
-// ownEndpoints returns the endpoints of the node itself. They go with the last of its tasks that is given up: servers see
-// them as the source of the connections that tasks open to the node's published ports and its HTTPS router.
-func (n *node) ownEndpoints() map[string]*skepv1.OverlayEndpoint {
-	for _, t := range n.tasks {
-		if !n.hasGivenUp(t) {
-			return ownEndpoints(n.stored)
-		}
-	}
-	if len(n.tasks) > 0 {
-		return nil
-	}
-	return ownEndpoints(n.stored)
-}
 
 type network struct {
 	record    *skepv1.OverlayNetwork
@@ -116,10 +98,12 @@ type Map struct {
 	policies  policies
 	ingress   string                                        // ID of the ingress network
 	tasks     map[string]map[string]*skepv1.OverlayEndpoint // by task and network
-	port      uint32
-	internet  bool                 // see netspec.InternetLabel
-	keys      []*api.EncryptionKey // cluster keys from which node keys are derived, newest first
-	secrets   []espSecret          // keys, prepared for derivation
+	// replacements has the tasks that have started in the place of each task.
+	replacements map[string]map[string]bool
+	port         uint32
+	internet     bool                 // see netspec.InternetLabel
+	keys         []*api.EncryptionKey // cluster keys from which node keys are derived, newest first
+	secrets      []espSecret          // keys, prepared for derivation
 	// derived caches the ESP keys between the recipient of the current update and other nodes. They
 	// are the same in all networks. It is reset to nil at the start of each update.
 	derived map[string][]*skepv1.EspKey
@@ -131,7 +115,7 @@ func New(v View) *Map {
 		nodes: map[string]*node{}, hosts: map[string]map[string]bool{}, foreign: map[string]engine{}, networks: map[string]*network{},
 		services: map[string]*service{},
 		policies: newPolicies(), tasks: map[string]map[string]*skepv1.OverlayEndpoint{}, port: v.Cluster().GetVXLANUDPPort(),
-		internet: netspec.Internet(v.Cluster().GetSpec()),
+		internet: netspec.Internet(v.Cluster().GetSpec()), replacements: map[string]map[string]bool{},
 	}
 	m.setKeys(v.Cluster())
 	for r := range v.Resources() {
@@ -407,6 +391,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	n := m.node(id)
 	old := n.stored
 	n.stored, n.endKnown = stored, false
+	n.lost = n.lost && !n.alive()
 	m.putHost(id, DataAddr(old), n.addr())
 	out := m.putForeign(id, stored)
 	if stored == nil && len(n.tasks) == 0 {
@@ -415,7 +400,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 		delete(m.nodes, id)
 		return out
 	}
-	out = append(out, m.setEndpoints(id, n.ownEndpoints())...)
+	out = append(out, m.setEndpoints(id, ownEndpoints(stored))...)
 	if old == nil || !proto.Equal(m.localRecord(old), m.localRecord(stored)) {
 		out = append(out, Notice{id, Key{Kind: Local}})
 	}
@@ -424,7 +409,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	was := &node{stored: old}
 	if old == nil || was.addr() != n.addr() || was.alive() != n.alive() || was.keepsSource() != n.keepsSource() {
 		for taskID, t := range n.tasks {
-			out = append(out, m.setEndpoints(taskID, endpoints(t, n, m.policies.owners))...)
+			out = append(out, m.setTask(taskID, t, n)...)
 		}
 	}
 	return out
@@ -481,7 +466,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 	if nodeID == "" {
 		nodeID = old.GetNodeId()
 	}
-	if nodeID == "" || len(t.GetNetworks()) == 0 && m.tasks[id] == nil {
+	if nodeID == "" || len(t.GetNetworks()) == 0 && m.tasks[id] == nil && len(old.GetNetworks()) == 0 {
 		return policies
 	}
 	n := m.node(nodeID)
@@ -493,10 +478,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 			delete(m.nodes, nodeID)
 		}
 	}
-	notices := slices.Concat(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners)))
-	if !n.alive() {
-		notices = append(notices, m.setEndpoints(nodeID, n.ownEndpoints())...)
-	}
+	notices := slices.Concat(policies, m.setTask(id, t, n), m.noteReplacement(id, old, t))
 	// The endpoints of an unready task may not change when it is to stop, but it waits until the nodes confirm an update.
 	if old.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(old) &&
 		old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING {

@@ -70,7 +70,7 @@ func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 
 // endpoints returns the endpoint records of a task, by network ID.
 func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.OverlayEndpoint {
-	if !model.HoldsResources(t) || n.hasGivenUp(t) {
+	if !model.HoldsResources(t) {
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)

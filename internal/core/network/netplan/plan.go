@@ -28,7 +28,7 @@ type Plan struct {
 	Engines bool
 	// Update is applied to DNS at this point, so that the records it adds start resolving.
 	Update *skepv1.NetworkUpdate
-	// End lists the addresses whose connections must be terminated because no endpoint has them any more.
+	// End lists the addresses whose connections must be terminated because their endpoint is gone.
 	End []End
 	// Unroute lists endpoints that are no longer on other nodes.
 	Unroute []Forward
@@ -43,7 +43,7 @@ type Plan struct {
 	Encrypted []string
 }
 
-// End is an address in a network that no longer belongs to any endpoint.
+// End is an address in a network whose endpoint is gone.
 type End struct {
 	Network string
 	Addr    netip.Addr
@@ -234,9 +234,22 @@ type view struct {
 
 // endView describes the endpoint that has one address.
 type endView struct {
-	to    *endpoint // nil unless it is on another node
-	vni   uint32
-	owner *endpoint // on any node; nil if no endpoint has the address
+	to     *endpoint // nil unless it is on another node
+	vni    uint32
+	owner  *endpoint // on any node; nil if no endpoint has the address
+	shared bool      // others have it too
+}
+
+// endsWith reports whether the connections of an address must end when its view becomes next. If the address passes
+// directly to another task, they end only if none can be that task's yet: it is on another node, or it is the same task,
+// which the leader has given up.
+func (v endView) endsWith(next endView) bool {
+	was, is := v.owner, next.owner
+	if was == nil || is == nil {
+		return was != nil
+	}
+	passed := was.key != is.key && was.GetServiceId() != "" && !v.shared && !next.shared
+	return passed && (was.GetNodeId() != is.GetNodeId() || was.GetName() == is.GetName())
 }
 
 func (s *State) collect(t touched) view {
@@ -256,7 +269,7 @@ func (s *State) collect(t touched) view {
 			continue
 		}
 		if e := &v.ends[i]; len(m.byAddr[a.addr]) > 0 {
-			e.owner = m.byAddr[a.addr][0]
+			e.owner, e.shared = m.byAddr[a.addr][0], len(m.byAddr[a.addr]) > 1
 			e.to, e.vni = w.to(a.addr)
 		}
 	}
@@ -288,7 +301,7 @@ func (p *Plan) compareEnds(before, after []endView, addrs []addrKey) {
 				}
 			}
 		}
-		if was.owner != nil && is.owner == nil {
+		if was.endsWith(is) {
 			p.End = append(p.End, End{a.network, a.addr, was.owner.GetName()})
 		}
 	}

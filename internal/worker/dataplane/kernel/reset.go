@@ -20,6 +20,7 @@ const (
 	diagRequestCookie = 48
 	diagReplySize     = 72
 	diagReplyState    = 1
+	diagReplyPort     = 4
 	diagReplyCookie   = 44
 	diagReplyUnread   = 56
 	diagReplyUnacked  = 60
@@ -117,23 +118,39 @@ func familyOf(a netip.Addr) int {
 	return unix.AF_INET6
 }
 
-// Undelivered reports whether a closed TCP socket of a namespace has data that its peer has not acknowledged.
-func Undelivered(ns netns.NsHandle) (bool, error) {
+// Undelivered is what the closed TCP sockets of a namespace have sent, and their peers have not acknowledged.
+type Undelivered struct {
+	// Requests and Responses are set for data on connections that the namespace has opened and accepted.
+	Requests, Responses bool
+	// FIN is set for the end of any connection.
+	FIN bool
+}
+
+// UndeliveredIn returns what is undelivered in a namespace. It recognizes a client by its port, in the default range.
+func UndeliveredIn(ns netns.NsHandle) (found Undelivered, err error) {
+	const firstEphemeral = 32768
 	r, err := OpenSocket(ns, unix.NETLINK_INET_DIAG)
 	if err != nil {
-		return false, err
+		return found, err
 	}
 	defer r.Close() //nolint:errcheck // all replies were read
-	found := false
+	note := func(_ uint16, socket []byte) {
+		switch {
+		case len(socket) < diagReplySize:
+		case queued(socket, diagReplyUnacked) == 0:
+			found.FIN = true
+		case binary.BigEndian.Uint16(socket[diagReplyPort:]) >= firstEphemeral:
+			found.Requests = true
+		default:
+			found.Responses = true
+		}
+	}
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		request := make([]byte, diagRequestSize)
 		request[0], request[1] = family, unix.IPPROTO_TCP
 		binary.NativeEndian.PutUint32(request[diagRequestStates:], 1<<tcpFinWait1|1<<tcpClosing|1<<tcpLastAck)
-		err := r.Dump(nl.SOCK_DIAG_BY_FAMILY, request, func(_ uint16, socket []byte) {
-			found = found || len(socket) >= diagReplySize && queued(socket, diagReplyUnacked) > 0
-		})
-		if err != nil && !errors.Is(err, unix.ENOENT) { // a kernel without IPv6
-			return false, fmt.Errorf("list sockets: %w", err)
+		if err := r.Dump(nl.SOCK_DIAG_BY_FAMILY, request, note); err != nil && !errors.Is(err, unix.ENOENT) { // a kernel without IPv6
+			return found, fmt.Errorf("list sockets: %w", err)
 		}
 	}
 	return found, nil
