@@ -24,7 +24,8 @@ func backendMap(t *nftables.Table) *nft.Set {
 		addr = nftables.TypeIP6Addr
 	}
 	return &nft.Set{Set: &nftables.Set{
-		Table: t, Name: "backends", IsMap: true, Concatenation: true, KeyType: nftables.MustConcatSetType(addr, nftables.TypeMark), DataType: addr,
+		Table: t, Name: "backends", IsMap: true, Concatenation: true, DataType: addr,
+		KeyType: nftables.MustConcatSetType(addr, nftables.TypeMark),
 	}}
 }
 

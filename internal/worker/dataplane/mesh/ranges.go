@@ -76,7 +76,8 @@ func changeRanges(c *nftables.Conn, t *nftables.Table, before, after []netplan.P
 			}
 		}
 	}
-	if _, err := nft.ChangeElements(c, publishedSet(t).Set, elementsOf(before, publishedElement), elementsOf(after, publishedElement)); err != nil {
+	had, want := elementsOf(before, publishedElement), elementsOf(after, publishedElement)
+	if _, err := nft.ChangeElements(c, publishedSet(t).Set, had, want); err != nil {
 		return err
 	}
 	for name := range unused {
