@@ -345,14 +345,7 @@ func testIPv6(t *testing.T, s *harness.Swarm, m, app string) {
 	if _, err := os.Stat("/proc/net/if_inet6"); err != nil {
 		t.Skip("the kernel has no IPv6")
 	}
-	six := map[string]string{}
-	for i, n := range s.Nodes {
-		six[n.Name] = fmt.Sprintf("fd00:99::%d", i+1)
-		script := "set -e; sysctl -qw net.ipv6.conf.all.disable_ipv6=0 || true; dev=$(ip -o -4 addr show to " + n.Addr +
-			" | awk '{print $2}'); " +
-			"ip -6 addr add " + six[n.Name] + "/64 dev $dev nodad"
-		harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, n.Name, "--", "sh", "-c", script)
-	}
+	six := addIPv6Addresses(t, s)
 	// The mesh has IPv6 if the ingress network does.
 	harness.Run(t, "curl", "-sS", "--fail", "--max-time", "20", "--unix-socket", s.Node(t, m).Socket, "-X", "DELETE",
 		"http://localhost/networks/ingress")
@@ -391,7 +384,7 @@ func testIPv6(t *testing.T, s *harness.Swarm, m, app string) {
 					if err != nil || len(answers) != 10 {
 						return harness.Unexpected(fmt.Sprint(answers), err)
 					}
-					if from.Name != to.Name && network == "tcp" && answers[0].client != six[from.Name] {
+					if from.Name != to.Name && answers[0].client != six[from.Name] {
 						return fmt.Errorf("the task sees %v", answers[0].client)
 					}
 					return nil

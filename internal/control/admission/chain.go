@@ -34,6 +34,7 @@ func chain() []check {
 		checkRoutes,
 		checkRouteSecrets,
 		eachService(checkBoundPorts),
+		eachService(checkIPv6Ports),
 		eachService(checkPrivileges),
 		eachService(checkPlugin),
 		eachEvent(checkPluginRemoval),

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/gitstacks"
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
+	"github.com/skep-dev/skep/internal/control/features/ingress"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/features/notifications"
@@ -73,6 +74,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))
 	skepv1.RegisterHTTPSServer(s, https)
+	skepv1.RegisterIngressServer(s, ingress.New(state))
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))
 	skepv1.RegisterMovesServer(s, rebalancing.New(state))

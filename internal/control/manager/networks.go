@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -68,6 +69,7 @@ func (n *networking) note(e model.Event, s *store.Snapshot) {
 		old, _ := e.Old.(*api.Network)
 		updated, _ := e.New.(*api.Network)
 		if model.Ingress(old) || model.Ingress(updated) {
+			n.noteIPv6(old, updated, s)
 			for node := range s.Nodes() {
 				n.nodes.push(node.GetId())
 			}
@@ -244,7 +246,8 @@ func (c *services) allocate(v serviceView, changes []model.Change, now time.Time
 			last = err
 		}
 	}
-	c.net.settle(model.Services, v.id, last)
+	changes, err := c.allocateIPv6(v, changes, touched, now)
+	c.net.settle(model.Services, v.id, cmp.Or(last, err))
 	return changes
 }
 

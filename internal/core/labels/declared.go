@@ -220,7 +220,7 @@ func internal() []Label {
 		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, nodespec.ProtectsLabel, containeropt.UserNSLabel,
 		netspec.WireGuardKeyLabel, apigrant.NodeLabel, routespec.RouterLabel, imagespec.LayersPortLabel, ports.DaemonLabel)
 	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel, model.GitLabel, grants.DaemonPathsLabel)
-	add([]Object{Engine}, nodespec.CrashLabel, nodespec.RepairLabel)
+	add([]Object{Engine}, nodespec.CrashLabel, nodespec.RepairLabel, netspec.IPv6HostLabel, netspec.NoIPv6Label)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, workload.ReplacesLabel, workload.StartsBesideLabel,
 		volumespec.FormerMountsLabel, workload.EvictedLabel, volumespec.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")

@@ -88,6 +88,7 @@ func Headlines() map[string]string {
 		SubnetOverlap:            "a subnet overlaps that of a host",
 		PortWithoutTask:          "a published port has no task",
 		PortAddressAbsent:        "no node has the address of a port",
+		PortWithoutIPv6:          "a port cannot serve IPv6 clients",
 		ReservedPort:             "a published port is reserved",
 		RouteNotServed:           "a route is not served",
 		RouteWithoutTask:         "a route has no task",

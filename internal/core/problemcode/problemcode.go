@@ -127,6 +127,7 @@ const (
 	SubnetOverlap      = "subnet-overlap"
 	PortWithoutTask    = "port-without-task"
 	PortAddressAbsent  = "port-address-absent"
+	PortWithoutIPv6    = "port-without-ipv6"
 	ReservedPort       = "reserved-port"
 )
 

@@ -24,6 +24,7 @@ func TestComposeMeaning(t *testing.T) {
 			file: "a: {image: x, ports: ['127.0.0.1:81:80', '[::1]:81:80']}", want: `"81=127.0.0.1,81=::1"`, not: `"ingress"},{`,
 		},
 		"bound and open": {file: "a: {image: x, ports: ['127.0.0.1:81:80', '81:80']}", not: "skep.publish.address"},
+		"open to IPv6":   {file: "a: {image: x, ports: ['0.0.0.0:81:80', '[::]:81:80', '82:80']}", want: `"skep.publish.address":"81=::"`},
 		"bound, with labels": {
 			file: "a: {image: x, ports: ['127.0.0.1:81:80', '82:82'], deploy: {labels: {skep.publish.address: 82=::1}}}",
 			want: `"82=::1,81=127.0.0.1"`,

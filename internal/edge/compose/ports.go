@@ -26,7 +26,7 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 		s.Notes = append(s.Notes, at+".ports: no effect: the service has no network")
 		return nil, nil, nil
 	}
-	bound, open := map[string][]string{}, map[string]bool{} // by published port
+	bound, open, forIPv6 := map[string][]string{}, map[string]bool{}, map[string]bool{} // by published port
 	for i, p := range c.Ports {
 		here := fmt.Sprintf("%s.ports[%d]", at, i)
 		port, err := s.port(here, p)
@@ -41,7 +41,10 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 		}
 		ports = append(ports, port)
 		key := strings.TrimSuffix(fmt.Sprintf("%d/%s", port.PublishedPort, port.Protocol), "/tcp")
-		address, err := netip.ParseAddr(cmp.Or(strings.Trim(p.HostIP, "[]"), "::"))
+		address, err := netip.ParseAddr(cmp.Or(strings.Trim(p.HostIP, "[]"), "0.0.0.0"))
+		if address.Unmap().Is6() && !address.IsLoopback() && port.PublishedPort != 0 {
+			forIPv6[key] = true
+		}
 		switch {
 		case err != nil:
 			return nil, nil, fmt.Errorf("%s.host_ip: %q is not an IP address: write an address of a node, or leave it out", here, p.HostIP)
@@ -56,6 +59,11 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 	for _, key := range slices.Sorted(maps.Keys(bound)) {
 		if !open[key] {
 			addresses = append(addresses, bound[key]...)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(forIPv6)) {
+		if open[key] { // the entry restricts nothing, but lets the swarm check that it can serve IPv6 clients
+			addresses = append(addresses, key+"=::")
 		}
 	}
 	slices.SortFunc(ports, swarm.PortConfig.Compare)

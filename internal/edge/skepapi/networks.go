@@ -39,6 +39,7 @@ func (a *API) networkEndpoints() []Endpoint {
 			Doc:     "Checks and repairs the networks of all nodes, as `skep net check`.",
 			Query:   []Param{{"target", String, "Only this network or service."}},
 		}, checkNetworks),
+		a.ingressIPv6Endpoint(),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/networks/encrypt", Role: users.Admin, Timeout: encryptTimeout,
 			Summary: "encrypted the networks",

@@ -69,6 +69,9 @@ func (d *Dataplane) firewallTraffic() firewall.Traffic {
 		Proxies: d.state.RouterProxies, PortsAllowed: d.state.PortsOpen,
 	}
 	w.Addr, _ = netip.ParseAddr(d.want.Node().GetDataAddr()) // zero outside of a swarm
+	if d.local.ServesIPv6() {
+		w.Container6 = d.local.Addr6(w.Container)
+	}
 	if d.mesh.Space == nil {
 		return w
 	}

@@ -75,6 +75,7 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) ([]netplan.End, error) {
 	if whole {
 		errs = append(errs, d.converge(&kernel.Report{Repair: true}))
 	} else {
+		errs = append(errs, d.updateIPv6(p))
 		errs = append(errs, d.balance(p.Balance), d.mesh.Update(d.meshPlan(&kernel.Report{Repair: true}), p.Publish, p.Keep), d.updateArrivals(p))
 	}
 	d.names.Merge(p)

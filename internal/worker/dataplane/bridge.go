@@ -84,6 +84,7 @@ func (d *Dataplane) prepareNetworks(ctx context.Context, req *runtime.SandboxReq
 	d.mu.Lock()
 	var err error
 	req.Overlays, err = d.localNets.Allocate(req.ContainerID, req.Overlays)
+	d.keepAdoptedIPv6(req)
 	d.mu.Unlock()
 	if err == nil {
 		err = d.awaitNetworks(ctx, req.Overlays)

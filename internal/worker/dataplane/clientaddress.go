@@ -37,6 +37,7 @@ func (d *Dataplane) ensureSource(ns netns.NsHandle, h *netlink.Handle, s *sandbo
 		if s.answers == nil || s.answers.Task != want {
 			s.answers = mesh.NewReturnPath(want)
 		}
+		_, _, s.answers.UDPPorts = d.ingressTask(s.lease)
 		return s.answers.Ensure(ns, h, x, fmt.Sprintf("container %.12s, clients' addresses", s.id))
 	}
 	return nil

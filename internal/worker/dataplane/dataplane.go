@@ -121,6 +121,7 @@ type Dataplane struct {
 	subnets     string       // the value of netspec.SubnetsLabel
 	addresses   string       // that of netspec.AddressesLabel
 	localAddr   string       // that of netspec.LocalAddrLabel
+	ipv6Labels  []string     // see updateIPv6Labels
 	ports       *local.Ports // that containers publish on this node alone
 	want        *netplan.State
 	changed     chan struct{} // closed and replaced when an update came
@@ -292,7 +293,7 @@ func (d *Dataplane) Labels() []string {
 	if d.updateLocalAddrLabel(); d.localAddr != "" {
 		out = append(out, netspec.LocalAddrLabel+"="+d.localAddr)
 	}
-	return append(out, d.encryption.Labels()...)
+	return slices.Concat(out, d.ipv6Labels, d.encryption.Labels())
 }
 
 // LabelsChanged returns a channel that is signalled when the result of Labels changes.

@@ -79,13 +79,14 @@ func testIPv6(t *testing.T, networks []*skepv1.OverlayNetwork) {
 		leg.Name = ""
 		u.Endpoints = append(u.Endpoints, leg,
 			dual(n, "n1", fmt.Sprint("client.", i), "", 1, 2+i), dual(n, "n1", fmt.Sprint("web.", i), "s1", 1, 4+i), dual(n, "ingress",
-				fmt.Sprint("web.", i), "s1", 0, 4+i))
+				fmt.Sprint("web.", i, "-edge"), "s1", 0, 4+i))
 	}
 	for i, n := range l.nodes {
 		mine := &skepv1.NetworkUpdate{
 			Complete: true, Version: 1, Networks: u.GetNetworks(), Services: u.GetServices(),
 			Endpoints: u.GetEndpoints(), Node: &skepv1.LocalNode{
 				Id: n.id, DataAddr: n.addr.String(), IngressAddr: fmt.Sprintf("10.0.0.%d/24", 200+i), IngressAddr6: fmt.Sprintf("fd00:0::%x/64", 200+i),
+				KeepsUdp6Source: true,
 			},
 		}
 		if err := n.Apply(t.Context(), mine); err != nil {
@@ -103,6 +104,7 @@ func testIPv6(t *testing.T, networks []*skepv1.OverlayNetwork) {
 		inside := l.attachDual(n, name, "n1", 1, 4+i)
 		echoOn(t, "6", inside, 80, name)
 		edge := l.attachDual(n, name+"-edge", "ingress", 0, 4+i)
+		echo(t, edge, 80, name)
 		echoOn(t, "6", edge, 80, name)
 	}
 	for i, client := range clients {
@@ -119,11 +121,11 @@ func testIPv6(t *testing.T, networks []*skepv1.OverlayNetwork) {
 	for i, n := range l.nodes {
 		at := fmt.Sprintf("[2001:db8::%d]:8080", i+1)
 		wantBoth(t, outside, "tcp6", at, "2001:db8::50")
-		wantBoth(t, outside, "udp6", at, "")
+		wantBoth(t, outside, "udp6", at, "2001:db8::50")
 		wantBoth(t, n.path, "tcp6", at, "")
 		wantBoth(t, n.path, "udp6", at, "")
 		for _, network := range []string{"tcp6", "udp6"} { // the node itself, seen as such
-			wantBoth(t, n.path, network, "[::1]:8080", fmt.Sprintf("fd00::%x", 200+i))
+			wantBoth(t, n.path, network, "[::1]:8080", fmt.Sprint("10.0.0.", 200+i))
 		}
 	}
 	// One port of a client through both nodes, each time to one task or to two.

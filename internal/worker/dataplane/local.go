@@ -34,6 +34,7 @@ func (d *Dataplane) localLink(id string, l lease) local.Link {
 		// A container with its own networks must not be reachable over the local network from containers that share none.
 		Isolated: len(l.Overlays) > 0 || d.settings.NoICC, Publishes: len(l.Ports) > 0,
 	}
+	link.Ports6 = d.ports6(id, l)
 	for _, o := range l.Overlays {
 		if mtu := int(d.want.Network(o.NetworkID).GetMtu()); mtu != 0 && (link.MaxMTU == 0 || mtu < link.MaxMTU) {
 			link.MaxMTU = mtu

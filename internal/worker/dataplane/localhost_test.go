@@ -44,7 +44,7 @@ func TestLocalhostByIPv6(t *testing.T) {
 		}
 	}
 	for _, family := range []string{"tcp", "udp"} {
-		for _, at := range []string{"[::1]:8084", "[::1]:8085", "127.0.0.1:8085", "[2001:db8::7]:8084", "[2001:db8::7]:8085"} {
+		for _, at := range []string{"[::1]:8084", "[::1]:8085", "127.0.0.1:8085"} {
 			wantWho(t, n.path, family, at, "plain", n.state.Address.Addr().String())
 		}
 	}

@@ -53,9 +53,13 @@ func (d *Dataplane) egressLinks() []policy.EgressLink {
 				}
 			}
 		}
-		out = append(out, policy.EgressLink{
+		link := policy.EgressLink{
 			Container: id, Link: d.local.PortTo(l.Addr), Hardware: [6]byte(l.localMAC()), Addr: l.Addr, Servers: servers, Egress: o,
-		})
+		}
+		if len(d.ports6(id, l)) > 0 {
+			link.Addr6 = d.local.Addr6(l.Addr)
+		}
+		out = append(out, link)
 	}
 	return out
 }

@@ -44,7 +44,9 @@ func TestRuleSets(t *testing.T) {
 	u := &skepv1.NetworkUpdate{
 		Complete: true, Version: 1, Networks: networks, Services: []*skepv1.BalancedService{service},
 		Endpoints: []*skepv1.OverlayEndpoint{engine},
-		Node:      &skepv1.LocalNode{Id: n.id, DataAddr: n.addr.String(), IngressAddr: "10.0.0.200/24", IngressAddr6: "fd00::c8/64"},
+		Node: &skepv1.LocalNode{
+			Id: n.id, DataAddr: n.addr.String(), IngressAddr: "10.0.0.200/24", IngressAddr6: "fd00::c8/64", KeepsUdp6Source: true,
+		},
 		Policies: []*skepv1.ServicePolicy{{ServiceId: "s1", Sources: []*skepv1.AllowedSource{
 			{NetworkId: "ingress", Ports: []*skepv1.AllowedPort{{Protocol: 6, From: 80}, {Protocol: 17, From: 80}}},
 			{NetworkId: "n1", ServiceId: "s1", Ports: []*skepv1.AllowedPort{{Protocol: 6, From: 7000, To: 7010}, {Protocol: 17, From: 7000}}},

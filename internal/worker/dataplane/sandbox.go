@@ -163,6 +163,9 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 		return err
 	}
 	var errs []error
+	if x.Repair {
+		errs = append(errs, d.adoptIPv6(s))
+	}
 	var balances []netplan.Balance
 	for _, o := range s.Overlays {
 		n := d.want.Network(o.NetworkID)

@@ -33,9 +33,10 @@ func (d *Dataplane) updateAddressesLabel() {
 	}
 }
 
-// updateSubnetsLabel updates the values of netspec.SubnetsLabel and netspec.AddressesLabel. Callers hold mu.
+// updateSubnetsLabel updates the values of netspec.SubnetsLabel and the other labels about addresses. Callers hold mu.
 func (d *Dataplane) updateSubnetsLabel() {
 	d.updateAddressesLabel()
+	d.updateIPv6Labels()
 	all, err := kernel.Subnets(d.host)
 	if err != nil {
 		return // the next check tries again

@@ -91,6 +91,7 @@ type Map struct {
 	nodes   map[string]*node
 	hosts   map[string]map[string]bool // nodes by address
 	foreign map[string]engine          // nodes that are Docker Engines, by id
+	older   map[string]bool            // see putOlder
 	// gossipers caches the result of gossipPeers. The slice is replaced, never modified.
 	gossipers []string
 	networks  map[string]*network
@@ -113,7 +114,7 @@ type Map struct {
 func New(v View) *Map {
 	m := &Map{
 		nodes: map[string]*node{}, hosts: map[string]map[string]bool{}, foreign: map[string]engine{}, networks: map[string]*network{},
-		services: map[string]*service{},
+		services: map[string]*service{}, older: map[string]bool{},
 		policies: newPolicies(), tasks: map[string]map[string]*skepv1.OverlayEndpoint{}, port: v.Cluster().GetVXLANUDPPort(),
 		internet: netspec.Internet(v.Cluster().GetSpec()), replacements: map[string]map[string]bool{},
 	}
@@ -393,7 +394,7 @@ func (m *Map) putNode(id string, stored *api.Node) []Notice {
 	n.stored, n.endKnown = stored, false
 	n.lost = n.lost && !n.alive()
 	m.putHost(id, DataAddr(old), n.addr())
-	out := m.putForeign(id, stored)
+	out := append(m.putForeign(id, stored), m.putOlder(id, stored)...)
 	if stored == nil && len(n.tasks) == 0 {
 		out = append(out, m.setEndpoints(id, nil)...)
 		out = append(out, m.twinsChanged(id, old, nil)...)

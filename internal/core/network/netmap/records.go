@@ -238,7 +238,7 @@ func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 		}
 		for _, addr := range a.GetAddresses() {
 			if strings.Contains(addr, ":") {
-				r.IngressAddr6 = addr
+				r.IngressAddr6, r.KeepsUdp6Source = addr, len(m.older) == 0
 			} else {
 				r.IngressAddr = addr
 			}

@@ -81,25 +81,26 @@ func (s *State) leaving(inc *skepv1.NetworkUpdate, read []*endpoint) *skepv1.Net
 		had := s.endpoint(now.key)
 		switch {
 		case had == nil:
-		case had.v4 != now.v4 || had.v6 != now.v6:
+		case had.v4 != now.v4 || had.v6.IsValid() && had.v6 != now.v6:
 			out.RemovedEndpoints = append(out.RemovedEndpoints, now.GetKey())
 		case !now.GetRoutable():
 			out.Endpoints = append(out.Endpoints, now.OverlayEndpoint)
 		}
 	}
 	for _, v := range inc.GetServices() {
-		if had := s.services[v.GetId()]; had != nil && !sameAddresses(had, v) {
+		if had := s.services[v.GetId()]; had != nil && !keepsAddresses(had, v) {
 			out.RemovedServices = append(slices.Clone(out.GetRemovedServices()), v.GetId())
 		}
 	}
 	return out
 }
 
-func sameAddresses(a, b *skepv1.BalancedService) bool {
-	return a.GetName() == b.GetName() && a.GetVirtual() == b.GetVirtual() &&
-		slices.EqualFunc(a.GetVips(), b.GetVips(), func(x, y *skepv1.VirtualAddress) bool {
-			return x.GetNetworkId() == y.GetNetworkId() && x.GetAddr() == y.GetAddr()
-		})
+// keepsAddresses reports whether the DNS records of a service stay valid. It may gain addresses.
+func keepsAddresses(had, now *skepv1.BalancedService) bool {
+	lost := func(vip *skepv1.VirtualAddress) bool {
+		return !slices.ContainsFunc(now.GetVips(), func(o *skepv1.VirtualAddress) bool { return proto.Equal(vip, o) })
+	}
+	return had.GetName() == now.GetName() && had.GetVirtual() == now.GetVirtual() && !slices.ContainsFunc(had.GetVips(), lost)
 }
 
 // addrKey identifies the address of an endpoint or a service.

@@ -3,6 +3,7 @@ package ports
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -25,7 +26,14 @@ func ReadBindings(labels map[string]string) (Bindings, error) {
 	if strings.TrimSpace(value) == "" {
 		return nil, nil //nolint:nilnil // nothing is bound
 	}
-	out := Bindings{}
+	out, err := readAddresses(value)
+	maps.DeleteFunc(out, func(_ Port, addrs []netip.Addr) bool { return slices.ContainsFunc(addrs, netip.Addr.IsUnspecified) })
+	return out, err
+}
+
+// readAddresses returns the sorted addresses that a label's value names for each port, including 0.0.0.0 and ::.
+func readAddresses(value string) (map[Port][]netip.Addr, error) {
+	out := map[Port][]netip.Addr{}
 	for entry := range strings.SplitSeq(value, ",") {
 		port, addr, err := readBinding(entry)
 		if err != nil {
@@ -35,9 +43,7 @@ func ReadBindings(labels map[string]string) (Bindings, error) {
 	}
 	for port, addrs := range out {
 		slices.SortFunc(addrs, netip.Addr.Compare)
-		if out[port] = slices.Compact(addrs); slices.ContainsFunc(addrs, netip.Addr.IsUnspecified) {
-			delete(out, port)
-		}
+		out[port] = slices.Compact(addrs)
 	}
 	return out, nil
 }

@@ -72,7 +72,7 @@ func sources() []source {
 		reportOnly(notifyProblems, followProblems),
 		labelProblems,
 		reportOnly(networkLabelProblems),
-		portProblems, bindingProblems,
+		portProblems, bindingProblems, ipv6Problems,
 		reportOnly(unencryptedProblems, subnetProblems, distanceProblems, teamProblems),
 		routeProblems,
 		reportOnly(routerProblems, uiProblems),

@@ -78,7 +78,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		return true
 	}
 	if !containeropt.SameOptions(now, then) || now[containeropt.NoDefaultLabel] != then[containeropt.NoDefaultLabel] ||
-		now[netspec.PublishAddressLabel] != then[netspec.PublishAddressLabel] {
+		!netspec.SameAddresses(now, then) {
 		return true
 	}
 	if !apigrant.Of(s.GetSpec().GetAnnotations()).Equal(apigrant.Of(t.GetServiceAnnotations())) {

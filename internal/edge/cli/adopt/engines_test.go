@@ -22,6 +22,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
 )
 
@@ -36,6 +37,7 @@ type host struct {
 	others     map[string]json.RawMessage
 	skep       *fakeswarm.Swarm
 	record     *skepv1.ImportedProject
+	hasIPv6    bool // the host has an IPv6 address
 }
 
 func newHost(t *testing.T, recording string) *host {
@@ -110,7 +112,8 @@ func (h *host) serveSkep(w http.ResponseWriter, r *http.Request) {
 	case path == "/skep/v1/volumes" || path == "/volumes":
 		_, _ = io.WriteString(w, "{}")
 	case path == "/nodes":
-		_, _ = fmt.Fprintf(w, `[{"ID": "n1", "Description": {"Hostname": "n1", "Engine": {"Labels": {%q: "%d"}}}}]`, feature.LevelLabel, feature.LevelNewest)
+		_, _ = fmt.Fprintf(w, `[{"ID": "n1", "Description": {"Hostname": "n1", "Engine": {"Labels": {%q: "%d", %q: "%t"}}}}]`,
+			feature.LevelLabel, feature.LevelNewest, netspec.IPv6HostLabel, h.hasIPv6)
 	default:
 		h.skep.ServeHTTP(w, r)
 	}

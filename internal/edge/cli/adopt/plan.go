@@ -144,7 +144,7 @@ func New(ctx context.Context, docker, node Engine, o Options) (*Adoption, error)
 	}
 	a.projects = sortProjects(a.projects)
 	for _, step := range []func(context.Context) error{
-		a.checkDiscards, a.planVolumes, a.listUnused, a.planNetworks, a.planRecords, a.tryDeployments,
+		a.checkDiscards, a.planVolumes, a.listUnused, a.planNetworks, a.planIPv6, a.planRecords, a.tryDeployments,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err

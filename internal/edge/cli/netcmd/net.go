@@ -28,7 +28,7 @@ does not respond. To create and remove networks, use docker network.`,
 		Args: cmdutil.Args(0, 0),
 	}
 	c.AddCommand(netCheckCommand(a), netAllowCommand(a), netPolicyCommand(a), encryptCommand(a), rotateKeysCommand(a))
-	c.AddCommand(netFindCommand(a), netDistanceCommand(a))
+	c.AddCommand(enableIPv6Command(a), netFindCommand(a), netDistanceCommand(a))
 	return c
 }
 

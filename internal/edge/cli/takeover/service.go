@@ -32,6 +32,7 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 	t.files(c)
 	t.mounts(&spec)
 	t.ports(&spec)
+	t.ipv6(&spec)
 	if p := spec.TaskTemplate.Placement; p != nil {
 		for i, text := range p.Constraints {
 			p.Constraints[i] = t.constraint(text)

@@ -46,7 +46,8 @@ func New(host *kernel.Space, bridge, mesh string, log *slog.Logger) *Others {
 // Traffic holds the addresses that container packets have as they cross this host, and whether an administrator has
 // allowed them.
 type Traffic struct {
-	Container netip.Addr
+	// Container6 is zero unless a container has a port for IPv6 clients.
+	Container, Container6 netip.Addr
 	// Mesh and Mesh6 are the routing mesh's addresses; zero without one.
 	Mesh, Mesh6 netip.Addr
 	Allowed     bool

@@ -50,6 +50,9 @@ func (o *Others) testPackets(w Traffic, outside string) []testPacket {
 		{in: o.bridge, out: outside, src: w.Container, dst: anywhere},
 		{in: outside, out: o.bridge, src: anywhere, dst: w.Container, dnat: true},
 	}
+	if w.Container6.IsValid() {
+		begin = append(begin, testPacket{in: outside, out: o.bridge, src: anywhere6, dst: w.Container6, dnat: true})
+	}
 	if w.Mesh.IsValid() {
 		begin = append(begin, testPacket{in: outside, out: o.mesh, src: anywhere, dst: w.Mesh, dnat: true})
 	}

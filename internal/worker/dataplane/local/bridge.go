@@ -24,6 +24,8 @@ type Bridge struct {
 	name   string
 	router *Router
 	rules  nft.Watched
+	rules6 nft.Watched
+	links6 []Link      // those with IPv6
 	filter nft.Watched // has no rules until a link needs them
 	// noFilter is set if the kernel has refused the filter.
 	noFilter bool
@@ -81,8 +83,7 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", b.name, err)
 	}
-	if err := errors.Join(b.ensureMAC(p.Address.Addr(), link, x), b.ensureOnlyIPv4(x),
-		kernel.EnsureMTU(b.host.Handle, link, mtu, x, "local network")); err != nil {
+	if err := errors.Join(b.ensureMAC(p.Address.Addr(), link, x), kernel.EnsureMTU(b.host.Handle, link, mtu, x, "local network")); err != nil {
 		return err
 	}
 	have, err := kernel.Dump(func() ([]netlink.Addr, error) { return b.host.Handle.AddrList(link, netlink.FAMILY_V4) })
@@ -110,7 +111,12 @@ func (b *Bridge) Ensure(p Plan, x *kernel.Report) error {
 			return err
 		}
 	}
-	return errors.Join(b.ensureRules(p, x), b.ensureLinks(p.Links, mtu, x))
+	b.setLinks6(p.Links, mtu)
+	errs := []error{b.ensureRules(p, x), b.ensureLinks(p.Links, mtu, x), b.ensureIPv6(own.Addr(), x)}
+	for _, l := range b.links6 {
+		errs = append(errs, b.ensureLink6(l, own.Addr(), x))
+	}
+	return errors.Join(errs...)
 }
 
 // ensureMAC gives the bridge a fixed MAC address. Otherwise it adopts the lowest address of its ports, and when that
@@ -131,18 +137,9 @@ func (b *Bridge) ensureMAC(own netip.Addr, bridge netlink.Link, x *kernel.Report
 	return nil
 }
 
-// ensureOnlyIPv4 keeps IPv6 disabled on the bridge. The host would accept router advertisements from containers, and
-// the local network's rules do not filter IPv6.
-func (b *Bridge) ensureOnlyIPv4(x *kernel.Report) error {
-	if has, err := kernel.LinkHasIPv6(b.host.NS, b.name); err != nil || !has || !x.Add(kernel.KindLink, "local network: bridge has IPv6") {
-		return err
-	}
-	return kernel.WithoutIPv6(b.host.NS, b.name)
-}
-
 // Remove removes the bridge, the links on it, and its rules.
 func (b *Bridge) Remove() error {
-	return errors.Join((&nft.Ruleset{Table: b.table()}).Remove(b.host.NS), b.removeLink(), b.removeFilter())
+	return errors.Join((&nft.Ruleset{Table: b.table()}).Remove(b.host.NS), b.removeLink(), b.removeFilter(), b.removeRules6())
 }
 
 func (b *Bridge) removeLink() error {

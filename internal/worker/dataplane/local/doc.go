@@ -7,6 +7,7 @@
 //   - isolation: keeps containers without a common network from reaching each other
 //   - rules: the table that forwards published ports to containers and masquerades egress traffic
 //   - ports: reserves published ports, so that no other process can bind them
+//   - ipv6: forwards IPv6 clients to published ports
 //   - localhost: proxies published ports at ::1
 //   - router: enables IP forwarding on the host without opening it to other traffic
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // Link is a container's attachment to the local network.
@@ -25,8 +26,18 @@ type Link struct {
 	Isolated bool
 	// Publishes is set if the container has ports on the host.
 	Publishes bool
+	// Ports6 are those of its ports that serve IPv6 clients.
+	Ports6 []runtime.PortBinding
 	// MaxMTU is the smallest MTU option of the container's networks; zero if none has one.
 	MaxMTU int
+}
+
+// mac returns the hardware address of the container's end.
+func (l Link) mac() net.HardwareAddr {
+	if len(l.MAC) == 0 {
+		return kernel.LocalMAC(l.Addr.Addr())
+	}
+	return net.HardwareAddr(l.MAC)
 }
 
 // Connect links a container's namespace to the bridge, with gateway as its default route. mtu is Plan.MTU.
@@ -67,7 +78,7 @@ func (b *Bridge) Connect(l Link, gateway netip.Addr, mtu int) error {
 	if err != nil {
 		return fmt.Errorf("add default route: %w", err)
 	}
-	return nil
+	return b.connect6(l, gateway, mtu)
 }
 
 // addVeth makes a pair of links: one end on the bridge, the other in the container's namespace.
@@ -78,11 +89,7 @@ func (b *Bridge) addVeth(l Link, ns netns.NsHandle, mtu int) error {
 	}
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MasterIndex, attrs.Flags, attrs.MTU = b.PortTo(l.Addr.Addr()), bridge.Attrs().Index, net.FlagUp, mtu
-	mac := net.HardwareAddr(l.MAC)
-	if len(mac) == 0 {
-		mac = kernel.LocalMAC(l.Addr.Addr())
-	}
-	veth := kernel.Veth(attrs, ns, l.Name, mac)
+	veth := kernel.Veth(attrs, ns, l.Name, l.mac())
 	err = b.host.Handle.LinkAdd(veth)
 	if errors.Is(err, syscall.EEXIST) {
 		// The kernel has not yet reaped the link of the address's last holder.

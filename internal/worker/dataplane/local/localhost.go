@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/vishvananda/netns"
@@ -20,8 +19,8 @@ import (
 )
 
 // Programs that connect to localhost try ::1 first, and some try nothing else. The kernel cannot forward IPv6 to an
-// IPv4-only container, so this process proxies ::1 to 127.0.0.1, where the NAT rules take over. Ports that are
-// published only at an IPv6 address are proxied directly to the container.
+// IPv4-only container, so this process proxies ::1 to 127.0.0.1, where the NAT rules take over. A port that is
+// published only at ::1 is proxied directly. No other address is proxied, because its clients would appear as the host.
 
 const (
 	// localClients limits the concurrent clients of one port. Further TCP clients wait; further UDP clients are dropped.
@@ -32,7 +31,7 @@ const (
 	localTimeout = 10 * time.Second
 )
 
-// Localhost serves one published port at ::1, or at another IPv6 address.
+// Localhost serves one published port at ::1.
 type Localhost struct {
 	ns   netns.NsHandle // of the machine
 	to   atomic.Pointer[netip.AddrPort]
@@ -40,15 +39,11 @@ type Localhost struct {
 	done sync.WaitGroup
 }
 
-// ServeLocalhost starts proxying a port at ::1. It returns nil for SCTP, without IPv6, and if another process has
+// serveLocalhost starts proxying a port at ::1. It returns nil for SCTP, without IPv6, and if another process has
 // bound that port at ::1, which then keeps it.
-func (h *Ports) ServeLocalhost(protocol string, port uint16) *Localhost {
-	return h.serveAlso(protocol, netip.IPv6Loopback(), port)
-}
-
-// serveAlso serves a port that is published at 127.0.0.1 at an IPv6 address as well, if that is possible.
-func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhost {
-	l, _, err := h.serve(protocol, netip.AddrPortFrom(at, port), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port), false)
+func (h *Ports) serveLocalhost(protocol string, port uint16) *Localhost {
+	at := netip.IPv6Loopback()
+	l, _, err := h.serve(protocol, netip.AddrPortFrom(at, port), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port))
 	if errors.Is(err, unix.EADDRINUSE) {
 		h.log.Info("published port is not reachable over IPv6: another process is listening on it", slog.String("address", at.String()),
 			slog.String("port", fmt.Sprintf("%d/%s", port, protocol)))
@@ -56,23 +51,14 @@ func (h *Ports) serveAlso(protocol string, at netip.Addr, port uint16) *Localhos
 	return l
 }
 
-// serve proxies traffic from an IPv6 address. It returns the bound port, which is ephemeral if that of at is 0. With
-// free, the host need not have the address.
-func (h *Ports) serve(protocol string, at, to netip.AddrPort, free bool) (*Localhost, uint16, error) {
+// serve proxies traffic from an IPv6 address. It returns the bound port, which is ephemeral if that of at is 0.
+func (h *Ports) serve(protocol string, at, to netip.AddrPort) (*Localhost, uint16, error) {
 	ctx, end := context.WithCancel(context.Background()) //nolint:forbidigo // it ends with the port
 	l := &Localhost{ns: h.host.NS, end: end}
 	l.to.Store(&to)
 	var bound string
 	err := kernel.Within(h.host.NS, func() error {
 		var lc net.ListenConfig
-		if free {
-			lc.Control = func(_, _ string, c syscall.RawConn) (err error) {
-				if failed := c.Control(func(fd uintptr) { err = bindFreely(int(fd)) }); failed != nil {
-					return failed
-				}
-				return err
-			}
-		}
 		switch protocol {
 		case "tcp":
 			listener, err := lc.Listen(ctx, "tcp6", at.String())

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,7 +21,11 @@ import (
 type Reservation struct {
 	fd   int // -1 if Six holds the port
 	port runtime.PortBinding
-	Six  *Localhost // proxies the port at ::1 or another IPv6 address; nil if there is no proxy
+	Six  *Localhost // proxies the port at ::1; nil if there is no proxy
+	// NoProxy keeps ClaimIPv6 from starting Six.
+	NoProxy bool
+	// ipv6InUse is set while another process has the port at an IPv6 address.
+	ipv6InUse bool
 }
 
 // Close releases the port.
@@ -101,7 +106,7 @@ func (h *Ports) Reserve(
 	}
 	for _, p := range want {
 		if r := find(held, p); r != nil {
-			if atIPv6(p) {
+			if p.HostIP == netip.IPv6Loopback() {
 				r.Six.to.Store(new(netip.AddrPortFrom(addr, p.ContainerPort)))
 			}
 			published = append(published, r.port)
@@ -125,33 +130,37 @@ func atIPv6(p runtime.PortBinding) bool { return p.HostIP.Is6() && !p.HostIP.IsU
 // reserve holds one port of a container.
 func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation, err error) {
 	if atIPv6(p) {
-		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p, false) })
+		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p) })
 	}
 	if err := kernel.Within(h.host.NS, func() (err error) { r, err = BindPort(p); return err }); err != nil {
 		return nil, err
 	}
 	switch {
-	case p.HostIP.Is6():
-		r.Six = h.serveAlso(r.port.Protocol, netip.IPv6Unspecified(), r.port.HostPort)
+	case r.opensIPv6():
+		h.ClaimIPv6(r)
 	case r.atLocalhost():
-		r.Six = h.ServeLocalhost(r.port.Protocol, r.port.HostPort)
+		r.Six = h.serveLocalhost(r.port.Protocol, r.port.HostPort)
 	}
 	return r, nil
 }
 
-// bindIPv6 proxies a container's port at an IPv6 address. With free, the host need not have that address.
-func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding, free bool) (*Reservation, error) {
-	if p.Protocol == "" {
-		p.Protocol = "tcp"
+// bindIPv6 holds a container's port at an IPv6 address. At ::1, it proxies the port to addr.
+func (h *Ports) bindIPv6(addr netip.Addr, p runtime.PortBinding) (r *Reservation, err error) {
+	p.Protocol = cmp.Or(p.Protocol, "tcp")
+	if p.Protocol == "sctp" {
+		return nil, model.Errorf(model.Unimplemented, "port %d/%s cannot be published at the IPv6 address %s, only TCP and UDP can",
+			p.ContainerPort, p.Protocol, p.HostIP)
+	}
+	if !p.HostIP.IsLoopback() {
+		at := &unix.SockaddrInet6{Port: int(p.HostPort), Addr: p.HostIP.As16()}
+		err = kernel.Within(h.host.NS, func() (err error) { r, err = bindSocket(p, unix.AF_INET6, at, false); return err })
+		return r, err
 	}
 	at := netip.AddrPortFrom(p.HostIP, p.HostPort)
-	six, port, err := h.serve(p.Protocol, at, netip.AddrPortFrom(addr, p.ContainerPort), free)
+	six, port, err := h.serve(p.Protocol, at, netip.AddrPortFrom(addr, p.ContainerPort))
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
 		return nil, model.Errorf(model.Conflict, "Bind for %s failed: port is already allocated", at)
-	case errors.Is(err, errors.ErrUnsupported):
-		return nil, model.Errorf(model.Unimplemented, "port %d/%s cannot be published at the IPv6 address %s, only TCP and UDP can",
-			p.ContainerPort, p.Protocol, p.HostIP)
 	case err != nil:
 		return nil, fmt.Errorf("publish %s/%s: %w", at, p.Protocol, err)
 	}
@@ -195,12 +204,12 @@ func bindPort(p runtime.PortBinding) (*Reservation, error) {
 }
 
 // HoldAt holds a port of the routing mesh at one address, also if the machine does not have that address now. If relay
-// is valid, what arrives is passed on to it.
+// is valid, the address is ::1, and what arrives is passed on to relay.
 func (h *Ports) HoldAt(protocol string, at, relay netip.AddrPort) (r *Reservation, err error) {
 	p := runtime.PortBinding{Protocol: protocol, HostIP: at.Addr(), HostPort: at.Port()}
 	if relay.IsValid() {
 		p.ContainerPort = relay.Port()
-		return h.bindIPv6(relay.Addr(), p, true)
+		return h.bindIPv6(relay.Addr(), p)
 	}
 	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Port: int(p.HostPort), Addr: p.HostIP.As16()})
 	if p.HostIP.Is4() {
@@ -212,11 +221,6 @@ func (h *Ports) HoldAt(protocol string, at, relay netip.AddrPort) (r *Reservatio
 
 // bindFreely lets a socket of either family be bound to an address that the machine does not have.
 func bindFreely(fd int) error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1) }
-
-// BindPortIPv6 takes one port of all IPv6 addresses, and of those only.
-func BindPortIPv6(p runtime.PortBinding) (*Reservation, error) {
-	return bindSocket(p, unix.AF_INET6, &unix.SockaddrInet6{Port: int(p.HostPort)}, false)
-}
 
 func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr, free bool) (*Reservation, error) {
 	var kind, proto int
@@ -255,16 +259,19 @@ func bindSocket(p runtime.PortBinding, family int, at unix.Sockaddr, free bool) 
 			host = netip.IPv4Unspecified()
 		}
 		if errors.Is(err, unix.EADDRINUSE) {
-			return nil, model.Errorf(model.Conflict, "Bind for %s:%d failed: port is already allocated", host, p.HostPort)
+			return nil, model.Errorf(model.Conflict, "Bind for %s failed: port is already allocated", netip.AddrPortFrom(host, p.HostPort))
 		}
-		return nil, fmt.Errorf("publish %s:%d/%s: %w", host, p.HostPort, p.Protocol, err)
+		return nil, fmt.Errorf("publish %s/%s: %w", netip.AddrPortFrom(host, p.HostPort), p.Protocol, err)
 	}
 	bound, err := unix.Getsockname(fd)
 	if err != nil {
 		r.Close()
 		return nil, fmt.Errorf("publish port %d/%s: %w", p.HostPort, p.Protocol, err)
 	}
-	if a, ok := bound.(*unix.SockaddrInet4); ok {
+	switch a := bound.(type) {
+	case *unix.SockaddrInet4:
+		r.port.HostPort = uint16(a.Port)
+	case *unix.SockaddrInet6:
 		r.port.HostPort = uint16(a.Port)
 	}
 	return r, nil

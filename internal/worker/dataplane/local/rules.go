@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // table returns this daemon's table, which handles container egress and the ports published on this node.
@@ -21,14 +22,18 @@ func (b *Bridge) table() *nftables.Table {
 
 // portMaps are the ports that are published at all addresses, and at particular ones.
 func portMaps(t *nftables.Table) (ports, bound *nftables.Set) {
-	target := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
+	addr := nftables.TypeIPAddr
+	if t.Family == nftables.TableFamilyIPv6 {
+		addr = nftables.TypeIP6Addr
+	}
+	target := nftables.MustConcatSetType(addr, nftables.TypeInetService)
 	ports = &nftables.Set{
 		Table: t, Name: "ports", IsMap: true, Concatenation: true, DataType: target,
 		KeyType: nftables.MustConcatSetType(nftables.TypeInetProto, nftables.TypeInetService),
 	}
 	bound = &nftables.Set{
 		Table: t, Name: "bound", IsMap: true, Concatenation: true, DataType: target,
-		KeyType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService),
+		KeyType: nftables.MustConcatSetType(addr, nftables.TypeInetProto, nftables.TypeInetService),
 	}
 	return ports, bound
 }
@@ -49,12 +54,12 @@ func (b *Bridge) Ruleset(p Plan) *nft.Ruleset {
 		{
 			Chain: nft.BaseChain(t, "prerouting", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest),
 			Rules: []nft.Rule{
-				{Exprs: slices.Concat(arrived, dnat(true))}, {Exprs: slices.Concat(arrived, dnat(false))},
+				{Exprs: slices.Concat(arrived, dnat(t.Family, true))}, {Exprs: slices.Concat(arrived, dnat(t.Family, false))},
 			},
 		},
 		{
 			Chain: nft.BaseChain(t, "output", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest),
-			Rules: []nft.Rule{{Exprs: dnat(true)}, {Exprs: dnat(false)}},
+			Rules: []nft.Rule{{Exprs: dnat(t.Family, true)}, {Exprs: dnat(t.Family, false)}},
 		},
 		{
 			Chain: nft.BaseChain(t, "postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource),
@@ -113,10 +118,10 @@ func (b *Bridge) Publish(p Published) error {
 
 // Unpublish removes the forwarding rules for a container's ports.
 func (b *Bridge) Unpublish(p Published) error {
-	if err := b.change(p, false); err != nil {
+	if err := errors.Join(b.change(p, false), b.unpublish6(p)); err != nil {
 		return err
 	}
-	return kernel.ForgetFlowsToRemovedPorts(b.host.NS, udpPorts(p), []netip.Addr{p.Addr})
+	return kernel.ForgetFlowsToRemovedPorts(b.host.NS, udpPorts(p), []netip.Addr{p.Addr, b.Addr6(p.Addr)})
 }
 
 func (b *Bridge) change(p Published, on bool) error {
@@ -148,18 +153,18 @@ func (b *Bridge) change(p Published, on bool) error {
 	return nil
 }
 
-// elements returns the map elements of a container: for all addresses, and for particular ones.
+// elements returns the IPv4 map elements of a container: for all addresses, and for particular ones.
 func elements(c Published) (open, narrow []nftables.SetElement) {
-	for _, p := range c.Ports {
-		if atIPv6(p) {
-			continue // proxied by this process
-		}
+	return elementsTo(c.Addr, slices.DeleteFunc(slices.Clone(c.Ports), atIPv6))
+}
+
+// elementsTo returns the map elements that forward ports to an address of either family.
+func elementsTo(addr netip.Addr, ports []runtime.PortBinding) (open, narrow []nftables.SetElement) {
+	for _, p := range ports {
 		proto := map[string]byte{"tcp": unix.IPPROTO_TCP, "udp": unix.IPPROTO_UDP, "sctp": unix.IPPROTO_SCTP}[p.Protocol]
-		addr := c.Addr.As4()
-		e := nftables.SetElement{Key: nft.PortKey(proto, p.HostPort), Val: append(addr[:], nft.PadPort(p.ContainerPort)...)}
+		e := nftables.SetElement{Key: nft.PortKey(proto, p.HostPort), Val: append(addr.AsSlice(), nft.PadPort(p.ContainerPort)...)}
 		if p.HostIP.IsValid() && !p.HostIP.IsUnspecified() {
-			host := p.HostIP.As4()
-			e.Key = append(host[:], e.Key...)
+			e.Key = append(p.HostIP.AsSlice(), e.Key...)
 			narrow = append(narrow, e)
 			continue
 		}
@@ -169,17 +174,18 @@ func elements(c Published) (open, narrow []nftables.SetElement) {
 }
 
 // dnat sends what is for a published port of this host to its container.
-func dnat(narrow bool) []expr.Any {
-	exprs := nft.ToLocal()
-	name, proto, port := "ports", uint32(nft.Reg0), uint32(nft.Reg1)
+func dnat(f nftables.TableFamily, narrow bool) []expr.Any {
+	exprs, to := nft.ToLocal(), nft.Destination(f)
+	afterAddr := nft.Reg0 + to.Len/4
+	name, proto := "ports", uint32(nft.Reg0)
 	if narrow {
-		name, proto, port = "bound", nft.Reg1, nft.Reg2
-		exprs = append(exprs, &expr.Payload{DestRegister: nft.Reg0, Base: expr.PayloadBaseNetworkHeader, Offset: 16, Len: 4})
+		name, proto = "bound", afterAddr
+		exprs = append(exprs, to)
 	}
 	return append(exprs,
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: proto},
-		&expr.Payload{DestRegister: port, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
+		&expr.Payload{DestRegister: proto + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 		&expr.Lookup{SourceRegister: nft.Reg0, DestRegister: nft.Reg0, IsDestRegSet: true, SetName: name},
-		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: nft.Reg0, RegProtoMin: nft.Reg1, Specified: true},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: nft.Reg0, RegProtoMin: afterAddr, Specified: true},
 	)
 }

@@ -44,12 +44,11 @@ func (m *Mesh) rebinds(p netplan.Published) bool {
 	return !slices.Equal(m.ports[meshPortOf(p)].Addrs, p.Addrs)
 }
 
-// bindAddrs holds a port at some addresses, which the node need not have yet. Unless the ingress network has IPv6,
-// this process relays what comes to IPv6 addresses.
+// bindAddrs holds a port at some addresses, which the node need not have yet. This process relays what comes to ::1.
 func (m *Mesh) bindAddrs(p meshPort, addrs []netip.Addr) (held []*local.Reservation, err error) {
 	for _, a := range addrs {
 		var relay netip.AddrPort
-		if a.Is6() && m.plan.State.Node().GetIngressAddr6() == "" {
+		if a == netip.IPv6Loopback() {
 			relay = netip.AddrPortFrom(m.plan.Hop, p[1])
 		}
 		r, err := m.reserved.HoldAt(p.protocol(), netip.AddrPortFrom(a, p[1]), relay)

@@ -26,10 +26,6 @@ const (
 	ToIngress = "ingress" // both ends of its leg into the ingress network
 )
 
-// loopbackMetric is the metric of the host's second route to ::1. All other traffic keeps using the first, through the
-// loopback interface.
-const loopbackMetric = 2048
-
 // LinkName returns the name of the host's end of the pair. Like the local bridge's, it is unique to the daemon.
 func LinkName(bridge string) string { return "ing" + strings.TrimPrefix(bridge, "skep") }
 
@@ -177,9 +173,6 @@ func (m *Mesh) ensurePair(space *kernel.Space, mtu int, x *kernel.Report) error 
 			errs = append(errs, e.ensureRoutes(x, e.other.V6))
 		}
 	}
-	if m.plan.State.Node().GetIngressAddr6() != "" {
-		errs = append(errs, ends[0].loopback6(x))
-	}
 	return errors.Join(errs...)
 }
 
@@ -312,29 +305,6 @@ func (e end) ensureRoutes(x *kernel.Report, other netip.Addr) error {
 	}
 	return kernel.EnsureNeighbour(e.Handle, index, other, kernel.LocalMAC(e.other.V4), x,
 		"routing mesh: %s has no neighbour entry for %s", e.name(), other)
-}
-
-// loopback6 admits replies from the other end that are addressed to ::1 after reverse NAT, for the node's own
-// connections to its published ports: the kernel looks up a route to ::1 on the incoming link. It never accepts
-// external packets for ::1, whatever the routes.
-func (e end) loopback6(x *kernel.Report) error {
-	to := &netlink.Route{
-		LinkIndex: e.link.Attrs().Index, Dst: kernel.Single(netip.IPv6Loopback()), Type: unix.RTN_LOCAL, Table: unix.RT_TABLE_LOCAL,
-		Priority: loopbackMetric, Family: netlink.FAMILY_V6,
-	}
-	routes, err := kernel.Dump(func() ([]netlink.Route, error) {
-		return e.Handle.RouteListFiltered(netlink.FAMILY_V6, to, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF|netlink.RT_FILTER_DST)
-	})
-	if err != nil {
-		return fmt.Errorf("list routes of %s: %w", e.name(), err)
-	}
-	if len(routes) > 0 || !x.Add(kernel.KindLink, "routing mesh: the route for replies to the node's loopback address is missing") {
-		return nil
-	}
-	if err := e.Handle.RouteReplace(to); err != nil {
-		return fmt.Errorf("route replies to loopback: %w", err)
-	}
-	return nil
 }
 
 // Remove removes what Ensure created.

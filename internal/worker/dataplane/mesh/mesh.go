@@ -34,7 +34,7 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 	t := &nftables.Table{Family: f, Name: m.HostTable()}
 	published, bound := openSet(t), boundSet(t)
 	for _, p := range ports {
-		if p.Addrs == nil {
+		if m.opens(f, p) {
 			published.Elements = append(published.Elements, openElement(p))
 		}
 		bound.Elements = append(bound.Elements, boundElements(f, p)...)
@@ -49,6 +49,9 @@ func (m *Mesh) hostRules(f nftables.TableFamily, ports []netplan.Published) *nft
 	for _, match := range [][]expr.Any{portIn(published, nft.Reg0), boundIn(bound)} {
 		lead := slices.Concat(nft.ToLocal(), match, nft.ToBackend([]netip.Addr{to}, 0).Exprs)
 		own, arrived = append(own, nft.Rule{Exprs: lead}), append(arrived, nft.Rule{Exprs: slices.Concat(nft.NotLoopback(f), lead)})
+	}
+	if f == nftables.TableFamilyIPv6 { // ::1 is proxied over IPv4, which also reaches servers that have no IPv6
+		own = arrived
 	}
 	var hidden []nft.Rule
 	if p := m.ingressPrefix(f); p.IsValid() {
@@ -120,7 +123,7 @@ func (m *Mesh) meshRules(f nftables.TableFamily, ports []netplan.Published, keep
 		&expr.Lookup{SourceRegister: nft.Reg0, SetName: published.Name, IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT},
 	})}
 	var sees []nft.Rule
-	for _, proto := range keptProtocols(f) {
+	for _, proto := range m.keptProtocols(f) {
 		sees = append(sees, m.keep(f, proto))
 	}
 	s.Chains = []*nft.Chain{
@@ -147,10 +150,9 @@ func (m *Mesh) meshRules(f nftables.TableFamily, ports []netplan.Published, keep
 	return s
 }
 
-// keptProtocols returns the protocols for which client addresses are preserved. A UDP reply needs a default route
-// before it is marked, and sandboxes have one only for IPv4.
-func keptProtocols(f nftables.TableFamily) []byte {
-	if f == nftables.TableFamilyIPv6 {
+// keptProtocols returns the protocols for which client addresses are preserved.
+func (m *Mesh) keptProtocols(f nftables.TableFamily) []byte {
+	if f == nftables.TableFamilyIPv6 && !m.plan.State.Node().GetKeepsUdp6Source() {
 		return []byte{unix.IPPROTO_TCP}
 	}
 	return []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}
@@ -352,7 +354,7 @@ func (m *Mesh) Update(p Plan, changes []netplan.Published, keep []netplan.Keeper
 			m.keepers[k.Addr] = true
 		}
 	}
-	if failed { // our table was changed externally: rewrite all of it
+	if failed || moved && slices.ContainsFunc(after, m.ipv6InUse) { // our table was changed externally, or the families differ
 		return errors.Join(m.rewrite(m.ports), m.redirect(byPort(before), byPort(after)))
 	}
 	return m.redirect(byPort(before), byPort(after))
@@ -482,6 +484,7 @@ func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 		}
 	}
 	before := m.ports
+	m.reclaimIPv6(x)
 	m.planRules()
 	m.reportTaken(x)
 	var errs []error

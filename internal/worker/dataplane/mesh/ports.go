@@ -53,26 +53,18 @@ type holding struct {
 }
 
 // bindAll holds a port at all addresses.
-func (m *Mesh) bindAll(want netplan.Published) (held []*local.Reservation, err error) {
-	p := meshPortOf(want)
-	err = kernel.Within(m.host.NS, func() error {
-		r, err := local.BindPort(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1]})
-		if err != nil {
-			return err
-		}
-		held = append(held, r)
-		if m.plan.State.Node().GetIngressAddr6() == "" {
-			return nil
-		}
-		if r, err = local.BindPortIPv6(runtime.PortBinding{Protocol: p.protocol(), HostPort: p[1], HostIP: netip.IPv6Unspecified()}); err == nil {
-			held = append(held, r)
-		}
+func (m *Mesh) bindAll(want netplan.Published) ([]*local.Reservation, error) {
+	var r *local.Reservation
+	err := kernel.Within(m.host.NS, func() (err error) {
+		r, err = local.BindPort(runtime.PortBinding{Protocol: meshPortOf(want).protocol(), HostPort: want.Published})
 		return err
 	})
-	if err == nil && len(held) == 1 && !inLargeRange(want) { // otherwise the kernel forwards IPv6 traffic
-		held[0].Six = m.reserved.ServeLocalhost(p.protocol(), p[1])
+	if err != nil {
+		return nil, err
 	}
-	return held, err
+	r.NoProxy = inLargeRange(want)
+	m.reserved.ClaimIPv6(r)
+	return []*local.Reservation{r}, nil
 }
 
 // holdPort holds a published port and reports whether this node may publish it.

@@ -54,6 +54,9 @@ type Task struct {
 type ReturnPath struct {
 	Task
 
+	// UDPPorts are the ports from which the task replies to IPv6 clients.
+	UDPPorts []uint16
+
 	rules  nft.Watched
 	rules6 nft.Watched
 	egress nft.Watched
@@ -168,7 +171,8 @@ func (s *ReturnPath) Ensure(ns netns.NsHandle, h *netlink.Handle, x *kernel.Repo
 	err = errors.Join(s.rules.Ensure(ns, x, what), s.ensureEgress(ns, h, link, x, what),
 		s.ensureRoutes(h, netlink.FAMILY_V4, viaEntry, x, what))
 	if s.Subnet6.IsValid() {
-		err = errors.Join(err, s.rules6.Ensure(ns, x, what), s.ensureRoutes(h, netlink.FAMILY_V6, viaEntry6, x, what))
+		err = errors.Join(err, s.rules6.Ensure(ns, x, what), s.ensureRoutes(h, netlink.FAMILY_V6, viaEntry6, x, what),
+			kernel.EnsureUDPReplyRules(h, sourceRoutes, s.UDPPorts, x, what))
 	}
 	if err != nil || !x.Repair {
 		return err

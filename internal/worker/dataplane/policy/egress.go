@@ -22,6 +22,8 @@ type EgressLink struct {
 	Link     string
 	Hardware [6]byte
 	Addr     netip.Addr
+	// Addr6 is the source of its replies to IPv6 clients; zero without one. The local network drops other IPv6 packets.
+	Addr6 netip.Addr
 	// Servers are the DNS servers that the container may query despite Egress.
 	Servers []netip.Addr
 	netpolicy.Egress
@@ -57,10 +59,14 @@ func frameRuleset(t *nftables.Table, links []EgressLink) *nft.Ruleset {
 		inner.Elements = append(inner.Elements, nftables.SetElement{Key: name})
 		hardware := is(load(expr.PayloadBaseLLHeader, 6, 6, nft.Reg0), l.Hardware[:]...)
 		back := verdict(expr.VerdictReturn, "")
-		b.plain("from_"+l.Link,
+		rules := []nft.Rule{
 			rule(ether(unix.ETH_P_IP), hardware, is(families()[0].source(nft.Reg0), l.Addr.AsSlice()...), back),
 			rule(ether(unix.ETH_P_ARP), hardware, is(load(expr.PayloadBaseNetworkHeader, 14, 4, nft.Reg0), l.Addr.AsSlice()...), back),
-			rule(nft.Drop()))
+		}
+		if l.Addr6.IsValid() {
+			rules = append(rules, rule(ether(unix.ETH_P_IPV6), hardware, is(families()[1].source(nft.Reg0), l.Addr6.AsSlice()...), back))
+		}
+		b.plain("from_"+l.Link, append(rules, rule(nft.Drop()))...)
 	}
 	return b.Ruleset
 }
