@@ -33,7 +33,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	userScenario,
 	deploymentScenario,
 	anonymousScenario,
-	encryptionScenario,
+	networkScenario,
 	unstartableScenario,
 }
 

@@ -13,7 +13,7 @@ import (
 // checkIPv6Ports rejects new and changed ports that are meant for IPv6 clients, while these could not reach them. Stored
 // ones block neither another change nor a rollback: status reports them.
 func checkIPv6Ports(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
-	why := ports.WithoutIPv6(s, old.GetSpec(), service.GetSpec())
+	why := ports.WithoutIPv6(s, old, service.GetSpec())
 	if why == "" || restores(ctx) {
 		return nil
 	}

@@ -27,20 +27,20 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 		return nil, nil, nil
 	}
 	bound, open, forIPv6 := map[string][]string{}, map[string]bool{}, map[string]bool{} // by published port
+	targets := map[string]uint32{}
 	for i, p := range c.Ports {
 		here := fmt.Sprintf("%s.ports[%d]", at, i)
 		port, err := s.port(here, p)
 		if err != nil {
 			return nil, nil, err
 		}
-		if j := slices.IndexFunc(ports, func(o swarm.PortConfig) bool {
-			return o.PublishedPort == port.PublishedPort && o.Protocol == port.Protocol && o.TargetPort != port.TargetPort
-		}); j >= 0 && port.PublishedPort != 0 {
-			return nil, nil, fmt.Errorf("%s: port %d already maps to %d, and cannot map to two targets, "+
-				"even at different addresses: choose another one", here, port.PublishedPort, ports[j].TargetPort)
-		}
-		ports = append(ports, port)
 		key := strings.TrimSuffix(fmt.Sprintf("%d/%s", port.PublishedPort, port.Protocol), "/tcp")
+		if other, known := targets[key]; known && other != port.TargetPort && port.PublishedPort != 0 {
+			return nil, nil, fmt.Errorf("%s: port %d already maps to %d, and cannot map to two targets, "+
+				"even at different addresses: choose another one", here, port.PublishedPort, other)
+		}
+		targets[key] = port.TargetPort
+		ports = append(ports, port)
 		address, err := netip.ParseAddr(cmp.Or(strings.Trim(p.HostIP, "[]"), "0.0.0.0"))
 		if address.Unmap().Is6() && !address.IsLoopback() && port.PublishedPort != 0 {
 			forIPv6[key] = true
@@ -102,9 +102,10 @@ func bindPorts(labels map[string]string, addresses []string) {
 		return
 	}
 	var all []string
+	seen := map[string]bool{"": true}
 	for entry := range strings.SplitSeq(labels[netspec.PublishAddressLabel]+","+strings.Join(addresses, ","), ",") {
-		if entry = trimmed(entry); entry != "" && !slices.Contains(all, entry) {
-			all = append(all, entry)
+		if entry = trimmed(entry); !seen[entry] {
+			all, seen[entry] = append(all, entry), true
 		}
 	}
 	labels[netspec.PublishAddressLabel] = strings.Join(all, ",")

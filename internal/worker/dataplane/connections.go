@@ -77,11 +77,14 @@ func (d *Dataplane) planSweeps(list []netplan.End) (sweeps []sweep, err error) {
 	return sweeps, err
 }
 
-// takeUnended returns the addresses whose sweep has failed in the last update, and that are still free. Callers hold mu.
+// takeUnended returns the addresses whose sweep has failed in the last update, and that no other task has. Callers hold mu.
 func (d *Dataplane) takeUnended() []netplan.End {
 	list := d.unended
 	d.unended = nil
-	return slices.DeleteFunc(list, func(e netplan.End) bool { return d.want.End(e.Network, e.Addr).GetName() != "" })
+	return slices.DeleteFunc(list, func(e netplan.End) bool {
+		owner := d.want.End(e.Network, e.Addr).GetName()
+		return owner != "" && owner != e.Name
+	})
 }
 
 // hasNewOwner reports whether another container of this node already has the address of a removed endpoint. Tasks arrive

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 func udpRange(published, target, size uint32) (ports []*skepv1.MeshPort) {
@@ -68,4 +69,30 @@ func TestLargeRangeInTheMesh(t *testing.T) {
 		t.Errorf("%s responds at a port that is no longer published", name)
 	}
 	publish(nil)
+}
+
+// The ports of a range in mode host do not fit into one netlink message.
+func TestLargeRangeOnTheHost(t *testing.T) {
+	const first, count = 10000, 10000
+	l := newLab(t, 1)
+	n, outside := l.nodes[0], l.host("outside", netip.MustParseAddr("192.0.2.50"))
+	req := runtime.SandboxRequest{ContainerID: "media", Mode: "bridge"}
+	for port := uint16(first); port < first+count; port++ {
+		req.Ports = append(req.Ports, runtime.PortBinding{Protocol: "udp", ContainerPort: port, HostPort: port})
+	}
+	start := time.Now()
+	s, err := n.Attach(t.Context(), req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%d ports took %s", count, time.Since(start))
+	for _, port := range []int{first, first + count - 1} {
+		echo(t, s.NetNS, port, fmt.Sprint(port))
+		wantWho(t, outside, "udp4", fmt.Sprint("192.0.2.1:", port), fmt.Sprint(port), "192.0.2.50")
+	}
+	l.wantClean()
+	if err := n.Detach(t.Context(), "media"); err != nil {
+		t.Fatal(err)
+	}
+	l.wantClean()
 }

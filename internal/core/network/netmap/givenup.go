@@ -6,12 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 )
-
-// givenUpSuffix is appended to the task ID in the endpoints of a task that is given up. To the nodes, its addresses have
-// then changed their owner, so they reset its connections. They keep forwarding to it, because its node may have lost only
-// its daemon, and still send it requests.
-const givenUpSuffix = "/given-up"
 
 // SetLost records that a node has been down for so long that its tasks are given up: those that are to stop, and those
 // whose replacement has started, which may be waiting for their locks.
@@ -30,7 +26,7 @@ func (m *Map) SetLost(nodeID string) []Notice {
 
 // setTask replaces the endpoints of a task on a node.
 func (m *Map) setTask(id string, t *api.Task, n *node) []Notice {
-	want, key, former := endpoints(t, n, m.policies.owners), id, id+givenUpSuffix
+	want, key, former := endpoints(t, n, m.policies.owners), id, id+netspec.GivenUpSuffix
 	if n.lost && (t.GetDesiredState() >= api.TaskState_SHUTDOWN || len(m.replacements[id]) > 0) {
 		key, former = former, key
 		for _, e := range want {

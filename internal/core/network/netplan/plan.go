@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/network/netspec"
 )
 
 // Plan lists the operations that a node must perform for one update. Its fields are in execution
@@ -250,7 +251,7 @@ func (v endView) endsWith(next endView) bool {
 		return was != nil
 	}
 	passed := was.key != is.key && was.GetServiceId() != "" && !v.shared && !next.shared
-	return passed && (was.GetNodeId() != is.GetNodeId() || was.GetName() == is.GetName())
+	return passed && (was.GetNodeId() != is.GetNodeId() || is.key.Task == was.key.Task+netspec.GivenUpSuffix)
 }
 
 func (s *State) collect(t touched) view {

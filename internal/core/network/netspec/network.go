@@ -51,3 +51,8 @@ func Unshared(n *api.Network) string {
 func AddressesReleased(t *api.Task) bool {
 	return t.GetDesiredState() > api.TaskState_RUNNING && t.GetStatus().GetState() > api.TaskState_RUNNING
 }
+
+// GivenUpSuffix is appended to the task ID in the endpoints of a task that is given up. To the nodes, its addresses have
+// then changed their owner, so they reset its connections. They keep forwarding to it, because its node may have lost only
+// its daemon, and still send it requests.
+const GivenUpSuffix = "/given-up"

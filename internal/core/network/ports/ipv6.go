@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -38,15 +39,23 @@ func ipv6Ports(spec *api.ServiceSpec) (list []ipv6Port) {
 }
 
 // WithoutIPv6 describes the ports of a service that are meant for IPv6 clients but cannot serve them, because the ingress
-// network has no IPv6. It omits those that an old spec, which may be nil, has too. It returns "" if there are none.
-func WithoutIPv6(s *store.Snapshot, old, spec *api.ServiceSpec) string {
+// network has no IPv6. It omits those that the stored service, which may be nil, has too. It returns "" if there are none.
+func WithoutIPv6(s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) string {
 	wanted := ipv6Ports(spec)
 	if len(wanted) == 0 || s.Whole().IngressNetwork().GetSpec().GetIpv6Enabled() {
 		return ""
 	}
 	had := map[ipv6Port]bool{}
-	for _, p := range ipv6Ports(old) {
+	for _, p := range ipv6Ports(old.GetSpec()) {
 		had[p] = true
+	}
+	if predatesUpgrade(s, old) { // version 1.2.0 stored a port at [::] like one without an address
+		bound, _ := ReadBindings(old.GetSpec().GetAnnotations().GetLabels())
+		for _, c := range old.GetSpec().GetEndpoint().GetPorts() {
+			if bound.Texts(Of(c)) == nil {
+				had[ipv6Port{Of(c), netip.IPv6Unspecified(), c.GetTargetPort(), c.GetPublishMode()}] = true
+			}
+		}
 	}
 	reachable := hasIPv6Host(s)
 	var names []string
@@ -64,6 +73,12 @@ func WithoutIPv6(s *store.Snapshot, old, spec *api.ServiceSpec) string {
 	default:
 		return "ports " + phrase.Few(names) + " cannot serve IPv6 clients, because the ingress network has no IPv6"
 	}
+}
+
+// predatesUpgrade reports whether a service, which may be nil, was created before the state was last migrated.
+func predatesUpgrade(s *store.Snapshot, service *api.Service) bool {
+	level, _ := s.Whole().OnlyOf(model.LevelKind)
+	return service != nil && service.GetMeta().GetCreatedAt().AsTime().Before(level.GetMeta().GetUpdatedAt().AsTime())
 }
 
 func hasIPv6Host(s *store.Snapshot) bool {

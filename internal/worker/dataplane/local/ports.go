@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/network/portrange"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -112,7 +113,7 @@ func (h *Ports) Reserve(
 			published = append(published, r.port)
 			continue
 		}
-		r, err := h.reserve(addr, p)
+		r, err := h.reserve(addr, p, len(want) >= portrange.Large)
 		if err != nil {
 			undo()
 			return nil, false, err
@@ -127,18 +128,19 @@ func (h *Ports) Reserve(
 // atIPv6 reports whether a port is published at an IPv6 address of the machine, and nowhere else.
 func atIPv6(p runtime.PortBinding) bool { return p.HostIP.Is6() && !p.HostIP.IsUnspecified() }
 
-// reserve holds one port of a container.
-func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding) (r *Reservation, err error) {
+// reserve holds one port of a container. One of many gets no proxy at ::1, which costs a socket and its buffers.
+func (h *Ports) reserve(addr netip.Addr, p runtime.PortBinding, oneOfMany bool) (r *Reservation, err error) {
 	if atIPv6(p) {
 		return firstFree(p, func(p runtime.PortBinding) (*Reservation, error) { return h.bindIPv6(addr, p) })
 	}
 	if err := kernel.Within(h.host.NS, func() (err error) { r, err = BindPort(p); return err }); err != nil {
 		return nil, err
 	}
+	r.NoProxy = oneOfMany
 	switch {
 	case r.opensIPv6():
 		h.ClaimIPv6(r)
-	case r.atLocalhost():
+	case r.atLocalhost() && !r.NoProxy:
 		r.Six = h.serveLocalhost(r.port.Protocol, r.port.HostPort)
 	}
 	return r, nil

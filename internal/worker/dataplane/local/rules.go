@@ -132,14 +132,11 @@ func (b *Bridge) change(p Published, on bool) error {
 	ports, bound := portMaps(b.table())
 	open, narrow := elements(p)
 	for set, list := range map[*nftables.Set][]nftables.SetElement{ports: open, bound: narrow} {
-		if len(list) == 0 {
-			continue
-		}
-		change := c.SetAddElements
+		had, want := []nftables.SetElement(nil), list
 		if !on {
-			change = c.SetDeleteElements
+			had, want = want, had
 		}
-		if err := change(set, list); err != nil {
+		if _, err := nft.ChangeElements(c, set, had, want); err != nil {
 			return fmt.Errorf("publish ports: %w", err)
 		}
 	}

@@ -257,7 +257,8 @@ func (e end) address(x *kernel.Report, own netip.Prefix, peer netip.Addr) error 
 					return err
 				}
 			}
-			return kernel.Sysctl(conf+"disable_ipv6", "0")
+			// A task must not become the router of the mesh.
+			return errors.Join(kernel.Sysctl(conf+"accept_ra", "0"), kernel.Sysctl(conf+"disable_ipv6", "0"))
 		})
 		if err != nil {
 			return err
