@@ -59,7 +59,8 @@ func TestPublicAddresses(t *testing.T) {
 	s.Docker(t, "w1", "load", "-i", harness.Images(t))
 
 	open := s.blockWireGuard("w1")
-	out, err := s.tryUp("w1", "--join", s.Docker(t, "m1", "swarm", "join-token", "-q", "worker"), firstServer)
+	token := s.Docker(t, "m1", "swarm", "join-token", "-q", "worker")
+	out, err := s.tryUp("w1", "--join", token, firstServer)
 	if err == nil || !strings.Contains(out, "allow UDP ports 21820-22819") {
 		t.Fatalf("the join over a blocked path: %v", harness.Unexpected(out, err))
 	}
@@ -69,7 +70,12 @@ func TestPublicAddresses(t *testing.T) {
 	s.wantEncryption("back", "")
 	open()
 
-	s.underRequests(func() { s.join("w1", "worker", firstServer) }, firstServer)
+	s.underRequests(func() {
+		out, err := s.tryUp("w1", "--join", token, firstServer)
+		if err != nil || !strings.Contains(out, "the swarm encrypts its overlay traffic") {
+			t.Fatal(harness.Unexpected(out, err))
+		}
+	}, firstServer)
 	s.findTasks()
 	if s.tasks["m1"] != first {
 		t.Error("the join has replaced a task")

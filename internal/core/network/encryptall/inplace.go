@@ -27,6 +27,9 @@ func unencrypted(s *store.Snapshot) []*api.Network {
 
 // checkNodes returns why the paths of some node cannot be tested or encrypted.
 func checkNodes(s *store.Snapshot) error {
+	if len(unencrypted(s)) == 0 {
+		return nil
+	}
 	for _, n := range members(s) {
 		name := model.NodeName(n)
 		switch {

@@ -42,6 +42,7 @@ networks stay encrypted.`,
 }
 
 func encryptNetworks(ctx context.Context, a *cmdutil.App) error {
+	a.Infof("testing the encrypted paths; nothing changes unless all of them work")
 	request := cmdutil.With((*skepclient.Client).EncryptNetworks, new(skepv1.EncryptNetworksRequest))
 	return cmdutil.Show(ctx, a, request, func(done *skepv1.EncryptNetworksResponse) error {
 		if len(done.GetNetworks()) == 0 {

@@ -39,6 +39,7 @@ func join(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptions, ma
 	if o.daemon.AdvertiseAddr == "" {
 		printJoinAddress(a, info.Info.Swarm.NodeAddr)
 	}
+	noteEncryption(ctx, a, c, info.Info.Swarm)
 	if saysUnreachable(info.Info.Swarm.Error) {
 		a.Infof("warning: the leader cannot reach this node, so it is a worker for now; it becomes a manager once its firewall is open")
 	}
