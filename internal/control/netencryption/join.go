@@ -50,7 +50,7 @@ func (s *Server) planTest(addr netip.Addr) (*skepv1.PathTest, error) {
 		return nil, err
 	}
 	test := &skepv1.PathTest{Addr: own.String(), Nonce: make([]byte, nonceSize)}
-	rand.Read(test.Nonce) //nolint:errcheck,gosec // it never fails
+	rand.Read(test.Nonce)
 	if free := encryptall.FreePorts(state); len(free) > 0 {
 		test.Ports = slices.Compact([]uint32{free[0], free[len(free)-1]})
 	}

@@ -62,7 +62,7 @@ func New(cfg Config) *Server { return &Server{cfg: cfg, turn: semaphore.NewWeigh
 // Run reverts an attempt that the previous leader has not finished.
 func (s *Server) Run(ctx context.Context) error {
 	if s.turn.Acquire(ctx, 1) != nil {
-		return nil //nolint:nilerr // the term has ended
+		return nil // the term has ended
 	}
 	defer s.turn.Release(1)
 	if !encryptall.Pending(s.cfg.State.View()) {

@@ -17,7 +17,7 @@ import (
 )
 
 // ports6 returns the ports of a container that serve IPv6 clients. With IPv6 on the ingress network, these are all that
-// are not bound to IPv4. Without it, only standalone containers have any: those that name an IPv6 address. Callers hold mu.
+// are not bound to IPv4. Without it, only standalone containers have any: those at an IPv6 address. Callers hold mu.
 func (d *Dataplane) ports6(id string, l lease) []runtime.PortBinding {
 	enabled := d.want.Node().GetIngressAddr6() != ""
 	if len(l.Ports) == 0 || l.Service != "" && !enabled || !kernelHasIPv6() {

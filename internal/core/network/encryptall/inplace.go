@@ -34,10 +34,11 @@ func checkNodes(s *store.Snapshot) error {
 		name := model.NodeName(n)
 		switch {
 		case model.Foreign(n.GetDescription()):
-			return model.Errorf(model.Precondition, "node %s is a Docker Engine, which cannot use encrypted networks: replace it with a Skep node. %s",
-				name, OptOut)
+			return model.Errorf(model.Precondition, "node %s is a Docker Engine, which cannot use encrypted networks: "+
+				"replace it with a Skep node. %s", name, OptOut)
 		case n.GetStatus().GetState() != api.NodeStatus_READY:
-			return model.Errorf(model.Precondition, "node %s is not ready, so its paths cannot be tested: start it, or run `skep nodes rm %[1]s`", name)
+			return model.Errorf(model.Precondition, "node %s is not ready, so its paths cannot be tested: "+
+				"start it, or run `skep nodes rm %[1]s`", name)
 		case !netspec.CanEncrypt(n, netspec.WireGuardVXLAN):
 			return model.Errorf(model.Precondition, "node %s cannot encrypt running networks: it needs Skep 1.3 or later, %s. %s",
 				name, HostNeeds, OptOut)

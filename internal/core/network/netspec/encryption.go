@@ -85,9 +85,11 @@ const (
 	ESPPort = 21819
 	// ESPKeySize is the length of a key for ESP: 16 bytes of AES-128-GCM and the salt of RFC 4106.
 	ESPKeySize = 16 + 4
-	// FirstWireGuardPort and LastWireGuardPort bound the ports of WireGuard networks, each of which has its own. The range
-	// avoids both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
-	FirstWireGuardPort, LastWireGuardPort = 21820, 22819
+	// FirstWireGuardPort is the first port for WireGuard networks, each of which has its own. The range avoids
+	// both WireGuard's default port, which users' own tunnels may have, and the kernel's ephemeral ports.
+	FirstWireGuardPort = 21820
+	// LastWireGuardPort ends that range.
+	LastWireGuardPort = 22819
 
 	// EncryptLabel is the cluster label that says whether all overlay networks are encrypted. Without it, they become so
 	// when their traffic would cross a public address.
@@ -156,7 +158,7 @@ func CreatedEncrypted(n *api.Network) bool {
 	return on
 }
 
-// EncryptionPending reports whether an unencrypted network has been given a method and a port, so that nodes can test them.
+// EncryptionPending reports whether an unencrypted network has a method and a port, so that nodes can test them.
 func EncryptionPending(n *api.Network) bool {
 	options := n.GetDriverState().GetOptions()
 	return options[EncryptionOption] == WireGuardVXLAN && options[EncryptionPortOption] != "" && !Encrypted(n)

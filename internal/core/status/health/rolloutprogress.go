@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
-// RolloutProgress returns the rollout of a service that a request selects, with the state of the service's tasks. routed is
-// as in orch.View, and may be nil.
+// RolloutProgress returns the rollout of a service that a request selects, with the state of the service's tasks.
+// routed is as in orch.View, and may be nil.
 func RolloutProgress(
 	s *store.Snapshot, req *skepv1.GetRolloutRequest, routed func(*api.Task) bool, now time.Time,
 ) (*skepv1.RolloutProgress, error) {

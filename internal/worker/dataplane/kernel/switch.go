@@ -171,7 +171,9 @@ func (f *Switch) ensureIPv6(device string, x *Report, what string) error {
 	})
 }
 
-func (f *Switch) ensureVXLAN(sockets *netlink.Handle, bridge netlink.Link, want *netlink.Vxlan, x *Report, what string) (netlink.Link, error) {
+func (f *Switch) ensureVXLAN(
+	sockets *netlink.Handle, bridge netlink.Link, want *netlink.Vxlan, x *Report, what string,
+) (netlink.Link, error) {
 	link, err := f.Find(want.Name)
 	if err != nil {
 		return nil, err

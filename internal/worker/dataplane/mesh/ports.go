@@ -43,7 +43,7 @@ func (p meshPort) protocol() string {
 	return ""
 }
 
-// inLargeRange reports whether a port is one of so many that it is not proxied at ::1, which costs a goroutine and a buffer.
+// inLargeRange reports whether a port is one of so many that it is not proxied at ::1, which costs a socket.
 func inLargeRange(p netplan.Published) bool { return int(p.Last-p.First)+1 >= portrange.Large }
 
 // holding is what holds one published port.

@@ -91,10 +91,10 @@ func ToBackend(backends []netip.Addr, port uint16) Rule {
 
 // ToBackendRange is ToBackend for the consecutive ports first to last, whose targets begin at target.
 func ToBackendRange(backends []netip.Addr, first, last, target uint16) Rule {
-	switch {
-	case first == last:
+	if first == last {
 		return ToBackend(backends, target)
-	case first == target:
+	}
+	if first == target {
 		return ToBackend(backends, 0)
 	}
 	r := ToBackend(backends, target)
