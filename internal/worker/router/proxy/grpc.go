@@ -19,8 +19,8 @@ func isGRPC(r *http.Request) bool {
 	return r.Method == http.MethodPost && ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
-// acceptsH2C reports whether gRPC for a route's authority goes to the task as h2c. It does if the port responds to
-// HTTP/2 with its settings; some servers offer gRPC over HTTP/1.1 instead. A port that has responded is not asked again.
+// acceptsH2C reports whether gRPC for a route's authority goes to the task as h2c. It does unless the port responds to
+// HTTP/2 in another protocol, as servers do that offer gRPC over HTTP/1.1. A port that has responded is not asked again.
 func (t *task) acceptsH2C(ctx context.Context, authority string) (bool, error) {
 	stored, _ := t.h2c.Load(authority)
 	if accepts, known := stored.(bool); known {
@@ -37,8 +37,9 @@ func (t *task) acceptsH2C(ctx context.Context, authority string) (bool, error) {
 	if _, err = io.WriteString(c, h2cGreeting); err == nil {
 		_, err = io.ReadFull(c, reply)
 	}
-	accepts := reply[typeOffset] == settingsFrame
-	if err == nil {
+	hasResponded := err == nil
+	accepts := !hasResponded || reply[typeOffset] == settingsFrame
+	if hasResponded {
 		t.h2c.Store(authority, accepts)
 	}
 	return accepts, nil
