@@ -169,7 +169,7 @@ func TestAdoptInterrupted(t *testing.T) {
 		h.killAt(t, shopBack, step)
 		if out, err := harness.Try(t, 5*time.Minute, harness.SkepBinary(t), h.importArgs(t, moveShop)...); err == nil {
 			h.wantRows(t, "m1")
-		} else {
+		} else if !strings.Contains(out, "has not passed its health check yet") { // Docker has only just started the container
 			wantTexts(t, out, "--back")
 		}
 		h.importing(t, shopBack)
