@@ -95,7 +95,7 @@ volumes: {app: }
 	wantTexts(t, refused("volume restore shop_app"), "That node is down", "`skep nodes rm w1`")
 	skep("nodes", "rm", "w1", "--yes")
 	h.s.WantProblem(t, "m1", time.Minute, "put your own copy of", "run `skep pin shop_files m1`")
-	h.deploy(t, "shop", "--resolve-image", "never")
+	h.deploy(t, "shop", "--detach", "--resolve-image", "never")
 	uploads := filepath.Join(h.dir, "shop/uploads")
 	if err := os.Rename(uploads, uploads+".saved"); err != nil {
 		t.Fatal(err)
