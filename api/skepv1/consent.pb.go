@@ -330,9 +330,9 @@ func (x *ChangeConsentsRequest) GetDryRun() bool {
 type StackGrant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// "mount", "network", "volume" or "default-capabilities".
+	// "mount", "network", "volume", "backups" or "default-capabilities".
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The exact host path, network or volume; empty for default-capabilities.
+	// The exact host path, network or volume, or the stack whose backups may be read; empty for default-capabilities.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// If true, the host path may only be mounted read-only.
 	ReadOnly      bool `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`

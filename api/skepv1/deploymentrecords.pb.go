@@ -966,9 +966,11 @@ type DeploymentSummary struct {
 	// Not stored: set if it has failed, is unstable or was undone after a migration, and for the rollback of such a one.
 	Runbook *Runbook `protobuf:"bytes,38,opt,name=runbook,proto3" json:"runbook,omitempty"`
 	// The code of the first failure in error; unset if only the text is known.
-	Failure       *DeploymentFailure `protobuf:"bytes,39,opt,name=failure,proto3" json:"failure,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failure *DeploymentFailure `protobuf:"bytes,39,opt,name=failure,proto3" json:"failure,omitempty"`
+	// True if it has not read the stored variables, because it was made from the running services, as an edit in the web UI is.
+	KeepsVariables bool `protobuf:"varint,40,opt,name=keeps_variables,json=keepsVariables,proto3" json:"keeps_variables,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeploymentSummary) Reset() {
@@ -1272,6 +1274,13 @@ func (x *DeploymentSummary) GetFailure() *DeploymentFailure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *DeploymentSummary) GetKeepsVariables() bool {
+	if x != nil {
+		return x.KeepsVariables
+	}
+	return false
 }
 
 // Regression is what began to fail soon after a successful deployment.
@@ -2144,7 +2153,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\x05notes\x18\x04 \x03(\tR\x05notes\"?\n" +
 	"\vRunbookStep\x12\x14\n" +
 	"\x05title\x18\x01 \x01(\tR\x05title\x12\x1a\n" +
-	"\bcommands\x18\x02 \x03(\tR\bcommands\"\x97\r\n" +
+	"\bcommands\x18\x02 \x03(\tR\bcommands\"\xc0\r\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -2189,7 +2198,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\abackups\x18$ \x03(\v2\x19.skep.v1.DeploymentBackupR\abackups\x12%\n" +
 	"\x0eskipped_backup\x18% \x01(\bR\rskippedBackup\x12*\n" +
 	"\arunbook\x18& \x01(\v2\x10.skep.v1.RunbookR\arunbook\x124\n" +
-	"\afailure\x18' \x01(\v2\x1a.skep.v1.DeploymentFailureR\afailure\"\xe6\x01\n" +
+	"\afailure\x18' \x01(\v2\x1a.skep.v1.DeploymentFailureR\afailure\x12'\n" +
+	"\x0fkeeps_variables\x18( \x01(\bR\x0ekeepsVariables\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +

@@ -388,6 +388,8 @@ type GitRecord struct {
 	Left *LeftServices `protobuf:"bytes,20,opt,name=left,proto3" json:"left,omitempty"`
 	// The last request in sync that skips the backup before its deployment.
 	SkipBackupSync uint64 `protobuf:"varint,21,opt,name=skip_backup_sync,json=skipBackupSync,proto3" json:"skip_backup_sync,omitempty"`
+	// True if it is paused because a user has removed the stack. The job can then create no service.
+	StackRemoved bool `protobuf:"varint,22,opt,name=stack_removed,json=stackRemoved,proto3" json:"stack_removed,omitempty"`
 	// Set until a plan has tested a new token. It is the one that returns if that cannot read the branch.
 	FormerToken *string `protobuf:"bytes,30,opt,name=former_token,json=formerToken,proto3,oneof" json:"former_token,omitempty"`
 	// The deploy keys that checks also offer, the newest first, until a plan has succeeded with key_seed alone.
@@ -571,6 +573,13 @@ func (x *GitRecord) GetSkipBackupSync() uint64 {
 		return x.SkipBackupSync
 	}
 	return 0
+}
+
+func (x *GitRecord) GetStackRemoved() bool {
+	if x != nil {
+		return x.StackRemoved
+	}
+	return false
 }
 
 func (x *GitRecord) GetFormerToken() string {
@@ -2849,7 +2858,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
 	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
-	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xa3\x06\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xc8\x06\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -2879,7 +2888,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\x12\x1c\n" +
 	"\trequester\x18\x13 \x01(\tR\trequester\x12)\n" +
 	"\x04left\x18\x14 \x01(\v2\x15.skep.v1.LeftServicesR\x04left\x12(\n" +
-	"\x10skip_backup_sync\x18\x15 \x01(\x04R\x0eskipBackupSync\x12+\n" +
+	"\x10skip_backup_sync\x18\x15 \x01(\x04R\x0eskipBackupSync\x12#\n" +
+	"\rstack_removed\x18\x16 \x01(\bR\fstackRemoved\x12+\n" +
 	"\fformer_token\x18\x1e \x01(\tB\x03\x80\x01\x01H\x00R\vformerToken\x88\x01\x01\x12-\n" +
 	"\x10former_key_seeds\x18\x1f \x03(\fB\x03\x80\x01\x01R\x0eformerKeySeedsB\x0f\n" +
 	"\r_former_token\"@\n" +

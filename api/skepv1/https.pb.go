@@ -1643,6 +1643,255 @@ func (x *HostCertificate) GetUnusedDays() uint32 {
 	return 0
 }
 
+// StackMaintenance is the payload of a resource of kind skep.maintenance. While it exists, routers respond to the
+// requests for the stack's routes with status 503.
+type StackMaintenance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// The address ranges, in CIDR form, of the clients that still reach the tasks.
+	Allow []string `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
+	// The page and its media type; both are empty for the default page. Responses of the API omit the page.
+	Page     []byte `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
+	PageType string `protobuf:"bytes,4,opt,name=page_type,json=pageType,proto3" json:"page_type,omitempty"`
+	// When the maintenance began, and its author as named in the audit log.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	Who           string                 `protobuf:"bytes,6,opt,name=who,proto3" json:"who,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackMaintenance) Reset() {
+	*x = StackMaintenance{}
+	mi := &file_skep_v1_https_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackMaintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackMaintenance) ProtoMessage() {}
+
+func (x *StackMaintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackMaintenance.ProtoReflect.Descriptor instead.
+func (*StackMaintenance) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *StackMaintenance) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *StackMaintenance) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *StackMaintenance) GetPage() []byte {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+func (x *StackMaintenance) GetPageType() string {
+	if x != nil {
+		return x.PageType
+	}
+	return ""
+}
+
+func (x *StackMaintenance) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *StackMaintenance) GetWho() string {
+	if x != nil {
+		return x.Who
+	}
+	return ""
+}
+
+type SetMaintenanceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// If false, the maintenance ends. If true, allow and page replace those of a maintenance in progress.
+	On bool `protobuf:"varint,2,opt,name=on,proto3" json:"on,omitempty"`
+	// Addresses, or address ranges in CIDR form.
+	Allow []string `protobuf:"bytes,3,rep,name=allow,proto3" json:"allow,omitempty"`
+	// The content of an HTML or text file; empty for the default page.
+	Page          []byte `protobuf:"bytes,4,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMaintenanceRequest) Reset() {
+	*x = SetMaintenanceRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMaintenanceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMaintenanceRequest) ProtoMessage() {}
+
+func (x *SetMaintenanceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMaintenanceRequest.ProtoReflect.Descriptor instead.
+func (*SetMaintenanceRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetMaintenanceRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *SetMaintenanceRequest) GetOn() bool {
+	if x != nil {
+		return x.On
+	}
+	return false
+}
+
+func (x *SetMaintenanceRequest) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *SetMaintenanceRequest) GetPage() []byte {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+type SetMaintenanceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if the stack is not in maintenance.
+	Maintenance *StackMaintenance `protobuf:"bytes,1,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	// False if the stack was already as requested.
+	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The URLs of the stack's routes, sorted.
+	Urls []string `protobuf:"bytes,3,rep,name=urls,proto3" json:"urls,omitempty"`
+	// The published ports of the stack, which stay open, as in "8080/tcp (shop_web)".
+	OpenPorts []string `protobuf:"bytes,4,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
+	// The names of the nodes that are not down, and whose routers have not confirmed the change in time.
+	UnconfirmedNodes []string `protobuf:"bytes,5,rep,name=unconfirmed_nodes,json=unconfirmedNodes,proto3" json:"unconfirmed_nodes,omitempty"`
+	Warnings         []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *SetMaintenanceResponse) Reset() {
+	*x = SetMaintenanceResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMaintenanceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMaintenanceResponse) ProtoMessage() {}
+
+func (x *SetMaintenanceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMaintenanceResponse.ProtoReflect.Descriptor instead.
+func (*SetMaintenanceResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SetMaintenanceResponse) GetMaintenance() *StackMaintenance {
+	if x != nil {
+		return x.Maintenance
+	}
+	return nil
+}
+
+func (x *SetMaintenanceResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *SetMaintenanceResponse) GetUrls() []string {
+	if x != nil {
+		return x.Urls
+	}
+	return nil
+}
+
+func (x *SetMaintenanceResponse) GetOpenPorts() []string {
+	if x != nil {
+		return x.OpenPorts
+	}
+	return nil
+}
+
+func (x *SetMaintenanceResponse) GetUnconfirmedNodes() []string {
+	if x != nil {
+		return x.UnconfirmedNodes
+	}
+	return nil
+}
+
+func (x *SetMaintenanceResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Values is a list that replaces the stored one.
 type EnableHTTPSRequest_Values struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1653,7 +1902,7 @@ type EnableHTTPSRequest_Values struct {
 
 func (x *EnableHTTPSRequest_Values) Reset() {
 	*x = EnableHTTPSRequest_Values{}
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1914,7 @@ func (x *EnableHTTPSRequest_Values) String() string {
 func (*EnableHTTPSRequest_Values) ProtoMessage() {}
 
 func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1949,7 @@ type ACMEAccount_Order struct {
 
 func (x *ACMEAccount_Order) Reset() {
 	*x = ACMEAccount_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1961,7 @@ func (x *ACMEAccount_Order) String() string {
 func (*ACMEAccount_Order) ProtoMessage() {}
 
 func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +2013,7 @@ type HostCertificate_Issued struct {
 
 func (x *HostCertificate_Issued) Reset() {
 	*x = HostCertificate_Issued{}
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +2025,7 @@ func (x *HostCertificate_Issued) String() string {
 func (*HostCertificate_Issued) ProtoMessage() {}
 
 func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +2126,7 @@ type HostCertificate_Order struct {
 
 func (x *HostCertificate_Order) Reset() {
 	*x = HostCertificate_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2138,7 @@ func (x *HostCertificate_Order) String() string {
 func (*HostCertificate_Order) ProtoMessage() {}
 
 func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2235,7 @@ type HostCertificate_Failure struct {
 
 func (x *HostCertificate_Failure) Reset() {
 	*x = HostCertificate_Failure{}
-	mi := &file_skep_v1_https_proto_msgTypes[24]
+	mi := &file_skep_v1_https_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2247,7 @@ func (x *HostCertificate_Failure) String() string {
 func (*HostCertificate_Failure) ProtoMessage() {}
 
 func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[24]
+	mi := &file_skep_v1_https_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2343,7 @@ type HostCertificate_ChallengeError struct {
 
 func (x *HostCertificate_ChallengeError) Reset() {
 	*x = HostCertificate_ChallengeError{}
-	mi := &file_skep_v1_https_proto_msgTypes[25]
+	mi := &file_skep_v1_https_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2355,7 @@ func (x *HostCertificate_ChallengeError) String() string {
 func (*HostCertificate_ChallengeError) ProtoMessage() {}
 
 func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[25]
+	mi := &file_skep_v1_https_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2400,7 @@ type HostCertificate_Lookup struct {
 
 func (x *HostCertificate_Lookup) Reset() {
 	*x = HostCertificate_Lookup{}
-	mi := &file_skep_v1_https_proto_msgTypes[26]
+	mi := &file_skep_v1_https_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2412,7 @@ func (x *HostCertificate_Lookup) String() string {
 func (*HostCertificate_Lookup) ProtoMessage() {}
 
 func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[26]
+	mi := &file_skep_v1_https_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2463,7 @@ type HostCertificate_TXT struct {
 
 func (x *HostCertificate_TXT) Reset() {
 	*x = HostCertificate_TXT{}
-	mi := &file_skep_v1_https_proto_msgTypes[27]
+	mi := &file_skep_v1_https_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2475,7 @@ func (x *HostCertificate_TXT) String() string {
 func (*HostCertificate_TXT) ProtoMessage() {}
 
 func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[27]
+	mi := &file_skep_v1_https_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2490,7 +2739,27 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x127\n" +
 	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\xd8\x05\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xb3\x01\n" +
+	"\x10StackMaintenance\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
+	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +
+	"\x04page\x18\x03 \x01(\fR\x04page\x12\x1b\n" +
+	"\tpage_type\x18\x04 \x01(\tR\bpageType\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x10\n" +
+	"\x03who\x18\x06 \x01(\tR\x03who\"g\n" +
+	"\x15SetMaintenanceRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\bR\x02on\x12\x14\n" +
+	"\x05allow\x18\x03 \x03(\tR\x05allow\x12\x12\n" +
+	"\x04page\x18\x04 \x01(\fR\x04page\"\xeb\x01\n" +
+	"\x16SetMaintenanceResponse\x12;\n" +
+	"\vmaintenance\x18\x01 \x01(\v2\x19.skep.v1.StackMaintenanceR\vmaintenance\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\bR\achanged\x12\x12\n" +
+	"\x04urls\x18\x03 \x03(\tR\x04urls\x12\x1d\n" +
+	"\n" +
+	"open_ports\x18\x04 \x03(\tR\topenPorts\x12+\n" +
+	"\x11unconfirmed_nodes\x18\x05 \x03(\tR\x10unconfirmedNodes\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings2\xc6\x06\n" +
 	"\x05HTTPS\x12a\n" +
 	"\vEnableHTTPS\x12\x1b.skep.v1.EnableHTTPSRequest\x1a\x1c.skep.v1.EnableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
@@ -2505,7 +2774,9 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\fGetLocalRoot\x12\x1c.skep.v1.GetLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12j\n" +
 	"\x0fRotateLocalRoot\x12\x1f.skep.v1.RotateLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rswarm-manager\x18\x03\x12l\n" +
+	"\x0eSetMaintenance\x12\x1e.skep.v1.SetMaintenanceRequest\x1a\x1f.skep.v1.SetMaintenanceResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_https_proto_rawDescOnce sync.Once
@@ -2520,7 +2791,7 @@ func file_skep_v1_https_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_https_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_skep_v1_https_proto_goTypes = []any{
 	(HTTPSKeys_Change)(0),                  // 0: skep.v1.HTTPSKeys.Change
 	(*HTTPSSettings)(nil),                  // 1: skep.v1.HTTPSSettings
@@ -2543,16 +2814,19 @@ var file_skep_v1_https_proto_goTypes = []any{
 	(*HTTPSKeys)(nil),                      // 18: skep.v1.HTTPSKeys
 	(*ACMEAccount)(nil),                    // 19: skep.v1.ACMEAccount
 	(*HostCertificate)(nil),                // 20: skep.v1.HostCertificate
-	(*EnableHTTPSRequest_Values)(nil),      // 21: skep.v1.EnableHTTPSRequest.Values
-	(*ACMEAccount_Order)(nil),              // 22: skep.v1.ACMEAccount.Order
-	(*HostCertificate_Issued)(nil),         // 23: skep.v1.HostCertificate.Issued
-	(*HostCertificate_Order)(nil),          // 24: skep.v1.HostCertificate.Order
-	(*HostCertificate_Failure)(nil),        // 25: skep.v1.HostCertificate.Failure
-	(*HostCertificate_ChallengeError)(nil), // 26: skep.v1.HostCertificate.ChallengeError
-	(*HostCertificate_Lookup)(nil),         // 27: skep.v1.HostCertificate.Lookup
-	(*HostCertificate_TXT)(nil),            // 28: skep.v1.HostCertificate.TXT
-	(*timestamppb.Timestamp)(nil),          // 29: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),            // 30: google.protobuf.Duration
+	(*StackMaintenance)(nil),               // 21: skep.v1.StackMaintenance
+	(*SetMaintenanceRequest)(nil),          // 22: skep.v1.SetMaintenanceRequest
+	(*SetMaintenanceResponse)(nil),         // 23: skep.v1.SetMaintenanceResponse
+	(*EnableHTTPSRequest_Values)(nil),      // 24: skep.v1.EnableHTTPSRequest.Values
+	(*ACMEAccount_Order)(nil),              // 25: skep.v1.ACMEAccount.Order
+	(*HostCertificate_Issued)(nil),         // 26: skep.v1.HostCertificate.Issued
+	(*HostCertificate_Order)(nil),          // 27: skep.v1.HostCertificate.Order
+	(*HostCertificate_Failure)(nil),        // 28: skep.v1.HostCertificate.Failure
+	(*HostCertificate_ChallengeError)(nil), // 29: skep.v1.HostCertificate.ChallengeError
+	(*HostCertificate_Lookup)(nil),         // 30: skep.v1.HostCertificate.Lookup
+	(*HostCertificate_TXT)(nil),            // 31: skep.v1.HostCertificate.TXT
+	(*timestamppb.Timestamp)(nil),          // 32: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),            // 33: google.protobuf.Duration
 }
 var file_skep_v1_https_proto_depIdxs = []int32{
 	5,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
@@ -2560,55 +2834,59 @@ var file_skep_v1_https_proto_depIdxs = []int32{
 	2,  // 2: skep.v1.ServeUIRequest.ui:type_name -> skep.v1.UISettings
 	2,  // 3: skep.v1.ServeUIResponse.ui:type_name -> skep.v1.UISettings
 	17, // 4: skep.v1.ServeUIResponse.certificate:type_name -> skep.v1.CertificateStatus
-	21, // 5: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
-	21, // 6: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
-	21, // 7: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
+	24, // 5: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
+	24, // 6: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
+	24, // 7: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
 	1,  // 8: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
 	17, // 9: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
-	29, // 10: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	32, // 10: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
 	0,  // 11: skep.v1.HTTPSKeys.change:type_name -> skep.v1.HTTPSKeys.Change
-	30, // 12: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
-	22, // 13: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
-	23, // 14: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
-	24, // 15: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
-	25, // 16: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
-	27, // 17: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
-	28, // 18: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
-	29, // 19: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
-	29, // 20: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
-	29, // 21: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
-	29, // 22: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
-	29, // 23: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
-	29, // 24: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
-	29, // 25: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
-	29, // 26: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
-	29, // 27: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
-	29, // 28: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
-	29, // 29: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
-	29, // 30: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
-	29, // 31: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
-	26, // 32: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
-	29, // 33: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
-	29, // 34: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
-	6,  // 35: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
-	8,  // 36: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
-	10, // 37: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
-	12, // 38: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
-	3,  // 39: skep.v1.HTTPS.ServeUI:input_type -> skep.v1.ServeUIRequest
-	14, // 40: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
-	15, // 41: skep.v1.HTTPS.RotateLocalRoot:input_type -> skep.v1.RotateLocalRootRequest
-	7,  // 42: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
-	9,  // 43: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
-	11, // 44: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
-	13, // 45: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
-	4,  // 46: skep.v1.HTTPS.ServeUI:output_type -> skep.v1.ServeUIResponse
-	16, // 47: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
-	16, // 48: skep.v1.HTTPS.RotateLocalRoot:output_type -> skep.v1.GetLocalRootResponse
-	42, // [42:49] is the sub-list for method output_type
-	35, // [35:42] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	33, // 12: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
+	25, // 13: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
+	26, // 14: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
+	27, // 15: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
+	28, // 16: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
+	30, // 17: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
+	31, // 18: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
+	32, // 19: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
+	32, // 20: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
+	32, // 21: skep.v1.StackMaintenance.since:type_name -> google.protobuf.Timestamp
+	21, // 22: skep.v1.SetMaintenanceResponse.maintenance:type_name -> skep.v1.StackMaintenance
+	32, // 23: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
+	32, // 24: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
+	32, // 25: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
+	32, // 26: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
+	32, // 27: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
+	32, // 28: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
+	32, // 29: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
+	32, // 30: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
+	32, // 31: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
+	32, // 32: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
+	32, // 33: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
+	29, // 34: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
+	32, // 35: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
+	32, // 36: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
+	6,  // 37: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
+	8,  // 38: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
+	10, // 39: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
+	12, // 40: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
+	3,  // 41: skep.v1.HTTPS.ServeUI:input_type -> skep.v1.ServeUIRequest
+	14, // 42: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
+	15, // 43: skep.v1.HTTPS.RotateLocalRoot:input_type -> skep.v1.RotateLocalRootRequest
+	22, // 44: skep.v1.HTTPS.SetMaintenance:input_type -> skep.v1.SetMaintenanceRequest
+	7,  // 45: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
+	9,  // 46: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
+	11, // 47: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
+	13, // 48: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
+	4,  // 49: skep.v1.HTTPS.ServeUI:output_type -> skep.v1.ServeUIResponse
+	16, // 50: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	16, // 51: skep.v1.HTTPS.RotateLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	23, // 52: skep.v1.HTTPS.SetMaintenance:output_type -> skep.v1.SetMaintenanceResponse
+	45, // [45:53] is the sub-list for method output_type
+	37, // [37:45] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_https_proto_init() }
@@ -2624,7 +2902,7 @@ func file_skep_v1_https_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_https_proto_rawDesc), len(file_skep_v1_https_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

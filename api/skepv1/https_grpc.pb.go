@@ -28,6 +28,7 @@ const (
 	HTTPS_ServeUI_FullMethodName           = "/skep.v1.HTTPS/ServeUI"
 	HTTPS_GetLocalRoot_FullMethodName      = "/skep.v1.HTTPS/GetLocalRoot"
 	HTTPS_RotateLocalRoot_FullMethodName   = "/skep.v1.HTTPS/RotateLocalRoot"
+	HTTPS_SetMaintenance_FullMethodName    = "/skep.v1.HTTPS/SetMaintenance"
 )
 
 // HTTPSClient is the client API for HTTPS service.
@@ -48,6 +49,8 @@ type HTTPSClient interface {
 	GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
 	// RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
 	RotateLocalRoot(ctx context.Context, in *RotateLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
+	// SetMaintenance begins or ends the maintenance of a stack, and waits for the routers for a short time.
+	SetMaintenance(ctx context.Context, in *SetMaintenanceRequest, opts ...grpc.CallOption) (*SetMaintenanceResponse, error)
 }
 
 type hTTPSClient struct {
@@ -128,6 +131,16 @@ func (c *hTTPSClient) RotateLocalRoot(ctx context.Context, in *RotateLocalRootRe
 	return out, nil
 }
 
+func (c *hTTPSClient) SetMaintenance(ctx context.Context, in *SetMaintenanceRequest, opts ...grpc.CallOption) (*SetMaintenanceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetMaintenanceResponse)
+	err := c.cc.Invoke(ctx, HTTPS_SetMaintenance_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // HTTPSServer is the server API for HTTPS service.
 // All implementations must embed UnimplementedHTTPSServer
 // for forward compatibility.
@@ -146,6 +159,8 @@ type HTTPSServer interface {
 	GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error)
 	// RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
 	RotateLocalRoot(context.Context, *RotateLocalRootRequest) (*GetLocalRootResponse, error)
+	// SetMaintenance begins or ends the maintenance of a stack, and waits for the routers for a short time.
+	SetMaintenance(context.Context, *SetMaintenanceRequest) (*SetMaintenanceResponse, error)
 	mustEmbedUnimplementedHTTPSServer()
 }
 
@@ -176,6 +191,9 @@ func (UnimplementedHTTPSServer) GetLocalRoot(context.Context, *GetLocalRootReque
 }
 func (UnimplementedHTTPSServer) RotateLocalRoot(context.Context, *RotateLocalRootRequest) (*GetLocalRootResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateLocalRoot not implemented")
+}
+func (UnimplementedHTTPSServer) SetMaintenance(context.Context, *SetMaintenanceRequest) (*SetMaintenanceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetMaintenance not implemented")
 }
 func (UnimplementedHTTPSServer) mustEmbedUnimplementedHTTPSServer() {}
 func (UnimplementedHTTPSServer) testEmbeddedByValue()               {}
@@ -324,6 +342,24 @@ func _HTTPS_RotateLocalRoot_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _HTTPS_SetMaintenance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetMaintenanceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HTTPSServer).SetMaintenance(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HTTPS_SetMaintenance_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HTTPSServer).SetMaintenance(ctx, req.(*SetMaintenanceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // HTTPS_ServiceDesc is the grpc.ServiceDesc for HTTPS service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -358,6 +394,10 @@ var HTTPS_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RotateLocalRoot",
 			Handler:    _HTTPS_RotateLocalRoot_Handler,
+		},
+		{
+			MethodName: "SetMaintenance",
+			Handler:    _HTTPS_SetMaintenance_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -89,9 +89,12 @@ type RouterUpdate struct {
 	RemovedServices []string             `protobuf:"bytes,4,rep,name=removed_services,json=removedServices,proto3" json:"removed_services,omitempty"`
 	Certificates    []*RouterCertificate `protobuf:"bytes,5,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// Values of RouterCertificate.name.
-	RemovedCertificates []string `protobuf:"bytes,6,rep,name=removed_certificates,json=removedCertificates,proto3" json:"removed_certificates,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	RemovedCertificates []string           `protobuf:"bytes,6,rep,name=removed_certificates,json=removedCertificates,proto3" json:"removed_certificates,omitempty"`
+	Pages               []*MaintenancePage `protobuf:"bytes,7,rep,name=pages,proto3" json:"pages,omitempty"`
+	// Values of MaintenancePage.stack.
+	RemovedPages  []string `protobuf:"bytes,8,rep,name=removed_pages,json=removedPages,proto3" json:"removed_pages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RouterUpdate) Reset() {
@@ -162,6 +165,20 @@ func (x *RouterUpdate) GetCertificates() []*RouterCertificate {
 func (x *RouterUpdate) GetRemovedCertificates() []string {
 	if x != nil {
 		return x.RemovedCertificates
+	}
+	return nil
+}
+
+func (x *RouterUpdate) GetPages() []*MaintenancePage {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *RouterUpdate) GetRemovedPages() []string {
+	if x != nil {
+		return x.RemovedPages
 	}
 	return nil
 }
@@ -401,8 +418,11 @@ type RoutedService struct {
 	DownloadPause *durationpb.Duration `protobuf:"bytes,24,opt,name=download_pause,json=downloadPause,proto3" json:"download_pause,omitempty"`
 	// For auth_server: the prefixes of the names of cookies that are removed from the requests for other services.
 	SessionCookies []string `protobuf:"bytes,25,rep,name=session_cookies,json=sessionCookies,proto3" json:"session_cookies,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while the service's stack is in maintenance. It replaces tasks and on_demand, which are then unset, so that an
+	// older router responds to every request with status 503.
+	Maintenance   *RouteMaintenance `protobuf:"bytes,26,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RoutedService) Reset() {
@@ -606,6 +626,13 @@ func (x *RoutedService) GetDownloadPause() *durationpb.Duration {
 func (x *RoutedService) GetSessionCookies() []string {
 	if x != nil {
 		return x.SessionCookies
+	}
+	return nil
+}
+
+func (x *RoutedService) GetMaintenance() *RouteMaintenance {
+	if x != nil {
+		return x.Maintenance
 	}
 	return nil
 }
@@ -1079,18 +1106,155 @@ func (x *TaskPorts) GetAskExposed() bool {
 	return false
 }
 
+// RouteMaintenance makes a router respond with a page in place of a service.
+type RouteMaintenance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stack, in lower case. Without a MaintenancePage of that stack, the router has a default page.
+	Stack string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// The address ranges, in CIDR form, of the clients that still reach the tasks.
+	Allow []string `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
+	// As in RoutedService.
+	Tasks         []*RoutedTask `protobuf:"bytes,3,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	OnDemand      bool          `protobuf:"varint,4,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteMaintenance) Reset() {
+	*x = RouteMaintenance{}
+	mi := &file_skep_v1_router_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteMaintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteMaintenance) ProtoMessage() {}
+
+func (x *RouteMaintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteMaintenance.ProtoReflect.Descriptor instead.
+func (*RouteMaintenance) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RouteMaintenance) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RouteMaintenance) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *RouteMaintenance) GetTasks() []*RoutedTask {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *RouteMaintenance) GetOnDemand() bool {
+	if x != nil {
+		return x.OnDemand
+	}
+	return false
+}
+
+// MaintenancePage is the page of a stack that is in maintenance.
+type MaintenancePage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In lower case.
+	Stack   string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Content []byte `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	// The value of the header Content-Type.
+	Type          string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MaintenancePage) Reset() {
+	*x = MaintenancePage{}
+	mi := &file_skep_v1_router_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MaintenancePage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MaintenancePage) ProtoMessage() {}
+
+func (x *MaintenancePage) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MaintenancePage.ProtoReflect.Descriptor instead.
+func (*MaintenancePage) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *MaintenancePage) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *MaintenancePage) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *MaintenancePage) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
 var File_skep_v1_router_proto protoreflect.FileDescriptor
 
 const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/router.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\"\xb1\x02\n" +
+	"\x14skep/v1/router.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\"\x86\x03\n" +
 	"\fRouterUpdate\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x123\n" +
 	"\bsettings\x18\x02 \x01(\v2\x17.skep.v1.RouterSettingsR\bsettings\x122\n" +
 	"\bservices\x18\x03 \x03(\v2\x16.skep.v1.RoutedServiceR\bservices\x12)\n" +
 	"\x10removed_services\x18\x04 \x03(\tR\x0fremovedServices\x12>\n" +
 	"\fcertificates\x18\x05 \x03(\v2\x1a.skep.v1.RouterCertificateR\fcertificates\x121\n" +
-	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xd5\x03\n" +
+	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\x12.\n" +
+	"\x05pages\x18\a \x03(\v2\x18.skep.v1.MaintenancePageR\x05pages\x12#\n" +
+	"\rremoved_pages\x18\b \x03(\tR\fremovedPages\"\xd5\x03\n" +
 	"\x0eRouterSettings\x12\x1b\n" +
 	"\thttp_port\x18\x01 \x01(\rR\bhttpPort\x12\x1d\n" +
 	"\n" +
@@ -1115,7 +1279,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xf2\b\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xaf\t\n" +
 	"\rRoutedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -1146,7 +1310,8 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"rate_limit\x18\x17 \x01(\v2\x12.skep.v1.RateLimitR\trateLimit\x12@\n" +
 	"\x0edownload_pause\x18\x18 \x01(\v2\x19.google.protobuf.DurationR\rdownloadPause\x12'\n" +
-	"\x0fsession_cookies\x18\x19 \x03(\tR\x0esessionCookies\x1a8\n" +
+	"\x0fsession_cookies\x18\x19 \x03(\tR\x0esessionCookies\x12;\n" +
+	"\vmaintenance\x18\x1a \x01(\v2\x19.skep.v1.RouteMaintenanceR\vmaintenance\x1a8\n" +
 	"\n" +
 	"UsersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -1195,7 +1360,16 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\tTaskPorts\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\rR\x05ports\x12\x1f\n" +
 	"\vask_exposed\x18\x02 \x01(\bR\n" +
-	"askExposedB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"askExposed\"\x86\x01\n" +
+	"\x10RouteMaintenance\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
+	"\x05allow\x18\x02 \x03(\tR\x05allow\x12)\n" +
+	"\x05tasks\x18\x03 \x03(\v2\x13.skep.v1.RoutedTaskR\x05tasks\x12\x1b\n" +
+	"\ton_demand\x18\x04 \x01(\bR\bonDemand\"U\n" +
+	"\x0fMaintenancePage\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\tR\x04typeB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_router_proto_rawDescOnce sync.Once
@@ -1210,7 +1384,7 @@ func file_skep_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_skep_v1_router_proto_goTypes = []any{
 	(RoutedService_Backend)(0),  // 0: skep.v1.RoutedService.Backend
 	(*RouterUpdate)(nil),        // 1: skep.v1.RouterUpdate
@@ -1224,35 +1398,40 @@ var file_skep_v1_router_proto_goTypes = []any{
 	(*RouterCertificate)(nil),   // 9: skep.v1.RouterCertificate
 	(*RoutedPorts)(nil),         // 10: skep.v1.RoutedPorts
 	(*TaskPorts)(nil),           // 11: skep.v1.TaskPorts
-	nil,                         // 12: skep.v1.RouterSettings.ChallengesEntry
-	nil,                         // 13: skep.v1.RoutedService.UsersEntry
-	nil,                         // 14: skep.v1.RoutedService.HeadersEntry
-	nil,                         // 15: skep.v1.RoutedPorts.TasksEntry
-	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
+	(*RouteMaintenance)(nil),    // 12: skep.v1.RouteMaintenance
+	(*MaintenancePage)(nil),     // 13: skep.v1.MaintenancePage
+	nil,                         // 14: skep.v1.RouterSettings.ChallengesEntry
+	nil,                         // 15: skep.v1.RoutedService.UsersEntry
+	nil,                         // 16: skep.v1.RoutedService.HeadersEntry
+	nil,                         // 17: skep.v1.RoutedPorts.TasksEntry
+	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
 }
 var file_skep_v1_router_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RouterUpdate.settings:type_name -> skep.v1.RouterSettings
 	4,  // 1: skep.v1.RouterUpdate.services:type_name -> skep.v1.RoutedService
 	9,  // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
-	3,  // 3: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
-	12, // 4: skep.v1.RouterSettings.challenges:type_name -> skep.v1.RouterSettings.ChallengesEntry
-	7,  // 5: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
-	0,  // 6: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
-	13, // 7: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
-	16, // 8: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
-	8,  // 9: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
-	5,  // 10: skep.v1.RoutedService.auth:type_name -> skep.v1.ForwardAuth
-	14, // 11: skep.v1.RoutedService.headers:type_name -> skep.v1.RoutedService.HeadersEntry
-	6,  // 12: skep.v1.RoutedService.rate_limit:type_name -> skep.v1.RateLimit
-	16, // 13: skep.v1.RoutedService.download_pause:type_name -> google.protobuf.Duration
-	16, // 14: skep.v1.RateLimit.period:type_name -> google.protobuf.Duration
-	15, // 15: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
-	11, // 16: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	13, // 3: skep.v1.RouterUpdate.pages:type_name -> skep.v1.MaintenancePage
+	3,  // 4: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
+	14, // 5: skep.v1.RouterSettings.challenges:type_name -> skep.v1.RouterSettings.ChallengesEntry
+	7,  // 6: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
+	0,  // 7: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
+	15, // 8: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
+	18, // 9: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
+	8,  // 10: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
+	5,  // 11: skep.v1.RoutedService.auth:type_name -> skep.v1.ForwardAuth
+	16, // 12: skep.v1.RoutedService.headers:type_name -> skep.v1.RoutedService.HeadersEntry
+	6,  // 13: skep.v1.RoutedService.rate_limit:type_name -> skep.v1.RateLimit
+	18, // 14: skep.v1.RoutedService.download_pause:type_name -> google.protobuf.Duration
+	12, // 15: skep.v1.RoutedService.maintenance:type_name -> skep.v1.RouteMaintenance
+	18, // 16: skep.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	17, // 17: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
+	8,  // 18: skep.v1.RouteMaintenance.tasks:type_name -> skep.v1.RoutedTask
+	11, // 19: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_router_proto_init() }
@@ -1266,7 +1445,7 @@ func file_skep_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_router_proto_rawDesc), len(file_skep_v1_router_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

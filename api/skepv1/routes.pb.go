@@ -75,7 +75,9 @@ type ListRoutesResponse struct {
 	Routes []*RouteInfo `protobuf:"bytes,2,rep,name=routes,proto3" json:"routes,omitempty"`
 	Grants []*HostGrant `protobuf:"bytes,3,rep,name=grants,proto3" json:"grants,omitempty"`
 	// What services ask for but routers do not serve, with the reasons.
-	Faults        []string `protobuf:"bytes,4,rep,name=faults,proto3" json:"faults,omitempty"`
+	Faults []string `protobuf:"bytes,4,rep,name=faults,proto3" json:"faults,omitempty"`
+	// If the request names a stack: its maintenance, or unset.
+	Maintenance   *StackMaintenance `protobuf:"bytes,5,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +140,13 @@ func (x *ListRoutesResponse) GetFaults() []string {
 	return nil
 }
 
+func (x *ListRoutesResponse) GetMaintenance() *StackMaintenance {
+	if x != nil {
+		return x.Maintenance
+	}
+	return nil
+}
+
 // RouteInfo describes one route or redirect.
 type RouteInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -154,7 +163,9 @@ type RouteInfo struct {
 	Desired     uint64             `protobuf:"varint,7,opt,name=desired,proto3" json:"desired,omitempty"`
 	Certificate *CertificateStatus `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	// Set if most of its last responses had a status 5xx.
-	Failing       bool `protobuf:"varint,9,opt,name=failing,proto3" json:"failing,omitempty"`
+	Failing bool `protobuf:"varint,9,opt,name=failing,proto3" json:"failing,omitempty"`
+	// Set if the stack of the service is in maintenance.
+	Maintenance   bool `protobuf:"varint,10,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +259,13 @@ func (x *RouteInfo) GetCertificate() *CertificateStatus {
 func (x *RouteInfo) GetFailing() bool {
 	if x != nil {
 		return x.Failing
+	}
+	return false
+}
+
+func (x *RouteInfo) GetMaintenance() bool {
+	if x != nil {
+		return x.Maintenance
 	}
 	return false
 }
@@ -383,12 +401,13 @@ const file_skep_v1_routes_proto_rawDesc = "" +
 	"\n" +
 	"\x14skep/v1/routes.proto\x12\askep.v1\x1a\x13skep/v1/https.proto\x1a\x14skep/v1/policy.proto\")\n" +
 	"\x11ListRoutesRequest\x12\x14\n" +
-	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x9e\x01\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\"\xdb\x01\n" +
 	"\x12ListRoutesResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.skep.v1.RouteInfoR\x06routes\x12*\n" +
 	"\x06grants\x18\x03 \x03(\v2\x12.skep.v1.HostGrantR\x06grants\x12\x16\n" +
-	"\x06faults\x18\x04 \x03(\tR\x06faults\"\x87\x02\n" +
+	"\x06faults\x18\x04 \x03(\tR\x06faults\x12;\n" +
+	"\vmaintenance\x18\x05 \x01(\v2\x19.skep.v1.StackMaintenanceR\vmaintenance\"\xa9\x02\n" +
 	"\tRouteInfo\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
@@ -398,7 +417,9 @@ const file_skep_v1_routes_proto_rawDesc = "" +
 	"\x05ready\x18\x06 \x01(\x04R\x05ready\x12\x18\n" +
 	"\adesired\x18\a \x01(\x04R\adesired\x12<\n" +
 	"\vcertificate\x18\b \x01(\v2\x1a.skep.v1.CertificateStatusR\vcertificate\x12\x18\n" +
-	"\afailing\x18\t \x01(\bR\afailing\"'\n" +
+	"\afailing\x18\t \x01(\bR\afailing\x12 \n" +
+	"\vmaintenance\x18\n" +
+	" \x01(\bR\vmaintenance\"'\n" +
 	"\x13ExplainRouteRequest\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\"\xba\x01\n" +
 	"\x14ExplainRouteResponse\x12(\n" +
@@ -428,18 +449,20 @@ var file_skep_v1_routes_proto_goTypes = []any{
 	(*ExplainRouteRequest)(nil),  // 3: skep.v1.ExplainRouteRequest
 	(*ExplainRouteResponse)(nil), // 4: skep.v1.ExplainRouteResponse
 	(*HostGrant)(nil),            // 5: skep.v1.HostGrant
-	(*CertificateStatus)(nil),    // 6: skep.v1.CertificateStatus
+	(*StackMaintenance)(nil),     // 6: skep.v1.StackMaintenance
+	(*CertificateStatus)(nil),    // 7: skep.v1.CertificateStatus
 }
 var file_skep_v1_routes_proto_depIdxs = []int32{
 	2, // 0: skep.v1.ListRoutesResponse.routes:type_name -> skep.v1.RouteInfo
 	5, // 1: skep.v1.ListRoutesResponse.grants:type_name -> skep.v1.HostGrant
-	6, // 2: skep.v1.RouteInfo.certificate:type_name -> skep.v1.CertificateStatus
-	2, // 3: skep.v1.ExplainRouteResponse.route:type_name -> skep.v1.RouteInfo
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 2: skep.v1.ListRoutesResponse.maintenance:type_name -> skep.v1.StackMaintenance
+	7, // 3: skep.v1.RouteInfo.certificate:type_name -> skep.v1.CertificateStatus
+	2, // 4: skep.v1.ExplainRouteResponse.route:type_name -> skep.v1.RouteInfo
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_routes_proto_init() }

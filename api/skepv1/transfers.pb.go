@@ -256,7 +256,11 @@ type VolumeTransfer struct {
 	// Identifies the order of a recovery that has started it.
 	Tag string `protobuf:"bytes,34,opt,name=tag,proto3" json:"tag,omitempty"`
 	// True if it has failed after it began to write in place.
-	Partial       bool `protobuf:"varint,35,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,35,opt,name=partial,proto3" json:"partial,omitempty"`
+	// For the restore of a copy of a stack: a service of that copy. It decides who sees the transfer.
+	ForService string `protobuf:"bytes,36,opt,name=for_service,json=forService,proto3" json:"for_service,omitempty"`
+	// Absent unless it is a part of the move, restore or revert of a stack.
+	Group         *TransferGroup `protobuf:"bytes,37,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +540,20 @@ func (x *VolumeTransfer) GetPartial() bool {
 	return false
 }
 
+func (x *VolumeTransfer) GetForService() string {
+	if x != nil {
+		return x.ForService
+	}
+	return ""
+}
+
+func (x *VolumeTransfer) GetGroup() *TransferGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 // RestoredDirectory is a directory or a mounted file that a restore writes.
 type RestoredDirectory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -781,7 +799,10 @@ type RestoreHold struct {
 	Places   []string `protobuf:"bytes,6,rep,name=places,proto3" json:"places,omitempty"`
 	NodeId   string   `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// True once the places may have been partly written. The hold then outlasts a failure of its transfer.
-	Partial       bool `protobuf:"varint,8,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,8,opt,name=partial,proto3" json:"partial,omitempty"`
+	// Set if it holds the services of a stack until all parts of its restore or revert are done. The ID is then the first_id of
+	// their TransferGroup, and partial means that some of the data has been replaced.
+	Stack         string `protobuf:"bytes,9,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -870,6 +891,13 @@ func (x *RestoreHold) GetPartial() bool {
 		return x.Partial
 	}
 	return false
+}
+
+func (x *RestoreHold) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
 }
 
 // StandbyLocator identifies a standby copy.
@@ -2296,12 +2324,311 @@ func (x *StandbyVerification) GetError() string {
 	return ""
 }
 
+// TransferGroup links the transfers that one request has started for the data of a stack.
+type TransferGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The ID of the restore or move that it completes or reverts; otherwise its own.
+	FirstId string `protobuf:"bytes,3,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	// The number of its transfers.
+	Parts uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
+	// True once the nodes have done the current step of this transfer, which then waits for the others.
+	Ready bool `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	// The space that the transfers before this one need on its target node.
+	ReservedBytes uint64 `protobuf:"varint,6,opt,name=reserved_bytes,json=reservedBytes,proto3" json:"reserved_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferGroup) Reset() {
+	*x = TransferGroup{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferGroup) ProtoMessage() {}
+
+func (x *TransferGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferGroup.ProtoReflect.Descriptor instead.
+func (*TransferGroup) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *TransferGroup) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *TransferGroup) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TransferGroup) GetFirstId() string {
+	if x != nil {
+		return x.FirstId
+	}
+	return ""
+}
+
+func (x *TransferGroup) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *TransferGroup) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *TransferGroup) GetReservedBytes() uint64 {
+	if x != nil {
+		return x.ReservedBytes
+	}
+	return 0
+}
+
+// StackTransfer is the move, restore or revert of a stack.
+type StackTransfer struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Stack     string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Transfers []*VolumeTransfer      `protobuf:"bytes,2,rep,name=transfers,proto3" json:"transfers,omitempty"`
+	// The data that is left as it is, and why the result may not be what the user expects.
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// For a restore: the changes since the oldest of its backups.
+	SinceBackup   *ChangesSinceBackup `protobuf:"bytes,4,opt,name=since_backup,json=sinceBackup,proto3" json:"since_backup,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackTransfer) Reset() {
+	*x = StackTransfer{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackTransfer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackTransfer) ProtoMessage() {}
+
+func (x *StackTransfer) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackTransfer.ProtoReflect.Descriptor instead.
+func (*StackTransfer) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *StackTransfer) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *StackTransfer) GetTransfers() []*VolumeTransfer {
+	if x != nil {
+		return x.Transfers
+	}
+	return nil
+}
+
+func (x *StackTransfer) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StackTransfer) GetSinceBackup() *ChangesSinceBackup {
+	if x != nil {
+		return x.SinceBackup
+	}
+	return nil
+}
+
+type MoveStackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// A host name or a node ID. Required.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// As in MoveVolumeRequest.
+	Rate   uint64 `protobuf:"varint,3,opt,name=rate,proto3" json:"rate,omitempty"`
+	DryRun bool   `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The volumes, directories and services whose data is left as it is. The request fails if other data cannot take part.
+	Skip          []string `protobuf:"bytes,5,rep,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveStackRequest) Reset() {
+	*x = MoveStackRequest{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveStackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveStackRequest) ProtoMessage() {}
+
+func (x *MoveStackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveStackRequest.ProtoReflect.Descriptor instead.
+func (*MoveStackRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *MoveStackRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *MoveStackRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *MoveStackRequest) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *MoveStackRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *MoveStackRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
+type RevertStackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// As in MoveStackRequest.
+	DryRun        bool     `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Skip          []string `protobuf:"bytes,3,rep,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevertStackRequest) Reset() {
+	*x = RevertStackRequest{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevertStackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevertStackRequest) ProtoMessage() {}
+
+func (x *RevertStackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevertStackRequest.ProtoReflect.Descriptor instead.
+func (*RevertStackRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RevertStackRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RevertStackRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *RevertStackRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
 var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\n" +
-	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe9\n" +
-	"\n" +
+	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb8\v\n" +
 	"\x0eVolumeTransfer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.skep.v1.VolumeTransfer.KindR\x04kind\x120\n" +
@@ -2341,7 +2668,10 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\bin_place\x18  \x01(\bR\ainPlace\x12\x12\n" +
 	"\x04path\x18! \x01(\tR\x04path\x12\x10\n" +
 	"\x03tag\x18\" \x01(\tR\x03tag\x12\x18\n" +
-	"\apartial\x18# \x01(\bR\apartial\"7\n" +
+	"\apartial\x18# \x01(\bR\apartial\x12\x1f\n" +
+	"\vfor_service\x18$ \x01(\tR\n" +
+	"forService\x12,\n" +
+	"\x05group\x18% \x01(\v2\x16.skep.v1.TransferGroupR\x05group\"7\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04MOVE\x10\x00\x12\v\n" +
 	"\aRESTORE\x10\x01\x12\n" +
@@ -2382,7 +2712,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"containers\x18\t \x03(\tR\n" +
 	"containers\x12\x12\n" +
 	"\x04busy\x18\n" +
-	" \x01(\bR\x04busy\"\xc0\x01\n" +
+	" \x01(\bR\x04busy\"\xd6\x01\n" +
 	"\vRestoreHold\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -2391,7 +2721,8 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\bservices\x18\x05 \x03(\tR\bservices\x12\x16\n" +
 	"\x06places\x18\x06 \x03(\tR\x06places\x12\x17\n" +
 	"\anode_id\x18\a \x01(\tR\x06nodeId\x12\x18\n" +
-	"\apartial\x18\b \x01(\bR\apartial\"n\n" +
+	"\apartial\x18\b \x01(\bR\apartial\x12\x14\n" +
+	"\x05stack\x18\t \x01(\tR\x05stack\"n\n" +
 	"\x0eStandbyLocator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\rR\tdirectory\x12.\n" +
@@ -2517,7 +2848,29 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12%\n" +
 	"\x0everified_bytes\x18\x04 \x01(\x04R\rverifiedBytes\x12\x18\n" +
 	"\adamaged\x18\x05 \x03(\tR\adamaged\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error2\x9c\a\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\xa3\x01\n" +
+	"\rTransferGroup\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x19\n" +
+	"\bfirst_id\x18\x03 \x01(\tR\afirstId\x12\x14\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\x12\x14\n" +
+	"\x05ready\x18\x05 \x01(\bR\x05ready\x12%\n" +
+	"\x0ereserved_bytes\x18\x06 \x01(\x04R\rreservedBytes\"\xb8\x01\n" +
+	"\rStackTransfer\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x125\n" +
+	"\ttransfers\x18\x02 \x03(\v2\x17.skep.v1.VolumeTransferR\ttransfers\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12>\n" +
+	"\fsince_backup\x18\x04 \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\"}\n" +
+	"\x10MoveStackRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
+	"\x04rate\x18\x03 \x01(\x04R\x04rate\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04skip\x18\x05 \x03(\tR\x04skip\"W\n" +
+	"\x12RevertStackRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04skip\x18\x03 \x03(\tR\x04skip2\xd6\b\n" +
 	"\tTransfers\x12\\\n" +
 	"\n" +
 	"MoveVolume\x12\x1a.skep.v1.MoveVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -2537,6 +2890,10 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x0fListNodeVolumes\x12\x1f.skep.v1.ListNodeVolumesRequest\x1a .skep.v1.ListNodeVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12f\n" +
 	"\fRemoveVolume\x12\x1c.skep.v1.RemoveVolumeRequest\x1a\x1d.skep.v1.RemoveVolumeResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12Y\n" +
+	"\tMoveStack\x12\x19.skep.v1.MoveStackRequest\x1a\x16.skep.v1.StackTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12]\n" +
+	"\vRevertStack\x12\x1b.skep.v1.RevertStackRequest\x1a\x16.skep.v1.StackTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -2552,7 +2909,7 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
@@ -2581,10 +2938,14 @@ var file_skep_v1_transfers_proto_goTypes = []any{
 	(*RemoveVolumeResponse)(nil),    // 24: skep.v1.RemoveVolumeResponse
 	(*NodeVolume)(nil),              // 25: skep.v1.NodeVolume
 	(*StandbyVerification)(nil),     // 26: skep.v1.StandbyVerification
-	nil,                             // 27: skep.v1.StandbySeal.ManifestHashesEntry
-	nil,                             // 28: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 29: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
+	(*TransferGroup)(nil),           // 27: skep.v1.TransferGroup
+	(*StackTransfer)(nil),           // 28: skep.v1.StackTransfer
+	(*MoveStackRequest)(nil),        // 29: skep.v1.MoveStackRequest
+	(*RevertStackRequest)(nil),      // 30: skep.v1.RevertStackRequest
+	nil,                             // 31: skep.v1.StandbySeal.ManifestHashesEntry
+	nil,                             // 32: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 33: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 34: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
@@ -2592,58 +2953,65 @@ var file_skep_v1_transfers_proto_depIdxs = []int32{
 	14, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
 	15, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
 	16, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	30, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	30, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	30, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	34, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	34, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	34, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
 	12, // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
 	7,  // 9: skep.v1.VolumeTransfer.standby:type_name -> skep.v1.StandbyLocator
 	26, // 10: skep.v1.VolumeTransfer.verification:type_name -> skep.v1.StandbyVerification
 	4,  // 11: skep.v1.VolumeTransfer.directories:type_name -> skep.v1.RestoredDirectory
-	16, // 12: skep.v1.RestoredDirectory.backup:type_name -> skep.v1.BackupLocator
-	5,  // 13: skep.v1.RestoredDirectory.state:type_name -> skep.v1.DirectoryState
-	30, // 14: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
-	2,  // 15: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
-	14, // 16: skep.v1.Standby.slot:type_name -> skep.v1.Slot
-	30, // 17: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
-	9,  // 18: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
-	30, // 19: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
-	15, // 20: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
-	27, // 21: skep.v1.StandbySeal.manifest_hashes:type_name -> skep.v1.StandbySeal.ManifestHashesEntry
-	13, // 22: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
-	13, // 23: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
-	30, // 24: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
-	28, // 25: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
-	16, // 26: skep.v1.TransferredVolume.backup:type_name -> skep.v1.BackupLocator
-	14, // 27: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	30, // 28: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
-	3,  // 29: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	25, // 30: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	25, // 31: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
-	29, // 32: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	30, // 33: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	18, // 34: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	17, // 35: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	10, // 36: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
-	11, // 37: skep.v1.Transfers.RecoverStandby:input_type -> skep.v1.KeptStandbySelector
-	11, // 38: skep.v1.Transfers.RemoveStandby:input_type -> skep.v1.KeptStandbySelector
-	17, // 39: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	19, // 40: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	21, // 41: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	23, // 42: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
-	3,  // 43: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 44: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 45: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 46: skep.v1.Transfers.RecoverStandby:output_type -> skep.v1.VolumeTransfer
-	24, // 47: skep.v1.Transfers.RemoveStandby:output_type -> skep.v1.RemoveVolumeResponse
-	3,  // 48: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	20, // 49: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	22, // 50: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	24, // 51: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
-	43, // [43:52] is the sub-list for method output_type
-	34, // [34:43] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	27, // 12: skep.v1.VolumeTransfer.group:type_name -> skep.v1.TransferGroup
+	16, // 13: skep.v1.RestoredDirectory.backup:type_name -> skep.v1.BackupLocator
+	5,  // 14: skep.v1.RestoredDirectory.state:type_name -> skep.v1.DirectoryState
+	34, // 15: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
+	2,  // 16: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
+	14, // 17: skep.v1.Standby.slot:type_name -> skep.v1.Slot
+	34, // 18: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
+	9,  // 19: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
+	34, // 20: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
+	15, // 21: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
+	31, // 22: skep.v1.StandbySeal.manifest_hashes:type_name -> skep.v1.StandbySeal.ManifestHashesEntry
+	13, // 23: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
+	13, // 24: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
+	34, // 25: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	32, // 26: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	16, // 27: skep.v1.TransferredVolume.backup:type_name -> skep.v1.BackupLocator
+	14, // 28: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
+	34, // 29: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	3,  // 30: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
+	25, // 31: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	25, // 32: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
+	33, // 33: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	34, // 34: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	3,  // 35: skep.v1.StackTransfer.transfers:type_name -> skep.v1.VolumeTransfer
+	12, // 36: skep.v1.StackTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
+	18, // 37: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	17, // 38: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	10, // 39: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
+	11, // 40: skep.v1.Transfers.RecoverStandby:input_type -> skep.v1.KeptStandbySelector
+	11, // 41: skep.v1.Transfers.RemoveStandby:input_type -> skep.v1.KeptStandbySelector
+	17, // 42: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	19, // 43: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	21, // 44: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	23, // 45: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
+	29, // 46: skep.v1.Transfers.MoveStack:input_type -> skep.v1.MoveStackRequest
+	30, // 47: skep.v1.Transfers.RevertStack:input_type -> skep.v1.RevertStackRequest
+	3,  // 48: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 49: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 50: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 51: skep.v1.Transfers.RecoverStandby:output_type -> skep.v1.VolumeTransfer
+	24, // 52: skep.v1.Transfers.RemoveStandby:output_type -> skep.v1.RemoveVolumeResponse
+	3,  // 53: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	20, // 54: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	22, // 55: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	24, // 56: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
+	28, // 57: skep.v1.Transfers.MoveStack:output_type -> skep.v1.StackTransfer
+	28, // 58: skep.v1.Transfers.RevertStack:output_type -> skep.v1.StackTransfer
+	48, // [48:59] is the sub-list for method output_type
+	37, // [37:48] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -2659,7 +3027,7 @@ func file_skep_v1_transfers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   27,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

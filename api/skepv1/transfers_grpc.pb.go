@@ -30,6 +30,8 @@ const (
 	Transfers_ListTransfers_FullMethodName   = "/skep.v1.Transfers/ListTransfers"
 	Transfers_ListNodeVolumes_FullMethodName = "/skep.v1.Transfers/ListNodeVolumes"
 	Transfers_RemoveVolume_FullMethodName    = "/skep.v1.Transfers/RemoveVolume"
+	Transfers_MoveStack_FullMethodName       = "/skep.v1.Transfers/MoveStack"
+	Transfers_RevertStack_FullMethodName     = "/skep.v1.Transfers/RevertStack"
 )
 
 // TransfersClient is the client API for Transfers service.
@@ -56,6 +58,10 @@ type TransfersClient interface {
 	ListNodeVolumes(ctx context.Context, in *ListNodeVolumesRequest, opts ...grpc.CallOption) (*ListNodeVolumesResponse, error)
 	// RemoveVolume deletes a local volume on all nodes, and its record. It keeps the backups.
 	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*RemoveVolumeResponse, error)
+	// MoveStack starts to move all volumes of a stack to a node.
+	MoveStack(ctx context.Context, in *MoveStackRequest, opts ...grpc.CallOption) (*StackTransfer, error)
+	// RevertStack starts to return to the copies that the last move or restore of a stack replaced.
+	RevertStack(ctx context.Context, in *RevertStackRequest, opts ...grpc.CallOption) (*StackTransfer, error)
 }
 
 type transfersClient struct {
@@ -156,6 +162,26 @@ func (c *transfersClient) RemoveVolume(ctx context.Context, in *RemoveVolumeRequ
 	return out, nil
 }
 
+func (c *transfersClient) MoveStack(ctx context.Context, in *MoveStackRequest, opts ...grpc.CallOption) (*StackTransfer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackTransfer)
+	err := c.cc.Invoke(ctx, Transfers_MoveStack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transfersClient) RevertStack(ctx context.Context, in *RevertStackRequest, opts ...grpc.CallOption) (*StackTransfer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackTransfer)
+	err := c.cc.Invoke(ctx, Transfers_RevertStack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TransfersServer is the server API for Transfers service.
 // All implementations must embed UnimplementedTransfersServer
 // for forward compatibility.
@@ -180,6 +206,10 @@ type TransfersServer interface {
 	ListNodeVolumes(context.Context, *ListNodeVolumesRequest) (*ListNodeVolumesResponse, error)
 	// RemoveVolume deletes a local volume on all nodes, and its record. It keeps the backups.
 	RemoveVolume(context.Context, *RemoveVolumeRequest) (*RemoveVolumeResponse, error)
+	// MoveStack starts to move all volumes of a stack to a node.
+	MoveStack(context.Context, *MoveStackRequest) (*StackTransfer, error)
+	// RevertStack starts to return to the copies that the last move or restore of a stack replaced.
+	RevertStack(context.Context, *RevertStackRequest) (*StackTransfer, error)
 	mustEmbedUnimplementedTransfersServer()
 }
 
@@ -216,6 +246,12 @@ func (UnimplementedTransfersServer) ListNodeVolumes(context.Context, *ListNodeVo
 }
 func (UnimplementedTransfersServer) RemoveVolume(context.Context, *RemoveVolumeRequest) (*RemoveVolumeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveVolume not implemented")
+}
+func (UnimplementedTransfersServer) MoveStack(context.Context, *MoveStackRequest) (*StackTransfer, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveStack not implemented")
+}
+func (UnimplementedTransfersServer) RevertStack(context.Context, *RevertStackRequest) (*StackTransfer, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevertStack not implemented")
 }
 func (UnimplementedTransfersServer) mustEmbedUnimplementedTransfersServer() {}
 func (UnimplementedTransfersServer) testEmbeddedByValue()                   {}
@@ -400,6 +436,42 @@ func _Transfers_RemoveVolume_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Transfers_MoveStack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveStackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).MoveStack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_MoveStack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).MoveStack(ctx, req.(*MoveStackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Transfers_RevertStack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevertStackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).RevertStack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_RevertStack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).RevertStack(ctx, req.(*RevertStackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Transfers_ServiceDesc is the grpc.ServiceDesc for Transfers service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -442,6 +514,14 @@ var Transfers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveVolume",
 			Handler:    _Transfers_RemoveVolume_Handler,
+		},
+		{
+			MethodName: "MoveStack",
+			Handler:    _Transfers_MoveStack_Handler,
+		},
+		{
+			MethodName: "RevertStack",
+			Handler:    _Transfers_RevertStack_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -590,7 +590,11 @@ type BackupStatus struct {
 	// True if the repository is below all/, and not below volumes/. Either may have the data of several slots.
 	All bool `protobuf:"varint,19,opt,name=all,proto3" json:"all,omitempty"`
 	// Since when the service of the slot is gone. It is only set on a target with all.
-	RemovedAt     *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=removed_at,json=removedAt,proto3" json:"removed_at,omitempty"`
+	RemovedAt *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=removed_at,json=removedAt,proto3" json:"removed_at,omitempty"`
+	// The stack of the slot's service, which is kept when that is removed; empty if it has none.
+	Stack string `protobuf:"bytes,21,opt,name=stack,proto3" json:"stack,omitempty"`
+	// Its part in the last backup that a user has requested for a whole stack.
+	StackBackup   *StackBackup `protobuf:"bytes,22,opt,name=stack_backup,json=stackBackup,proto3" json:"stack_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +765,20 @@ func (x *BackupStatus) GetAll() bool {
 func (x *BackupStatus) GetRemovedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.RemovedAt
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetStackBackup() *StackBackup {
+	if x != nil {
+		return x.StackBackup
 	}
 	return nil
 }
@@ -2145,11 +2163,338 @@ func (x *VolumeOverview) GetPlaces() []*Place {
 	return nil
 }
 
+// StackBackup is the part of one slot in the backup of a stack.
+type StackBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The same for all parts.
+	RequestedAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=requested_at,json=requestedAt,proto3" json:"requested_at,omitempty"`
+	// The value of BackupStatus.backups_requested that counts the request.
+	Request uint64 `protobuf:"varint,2,opt,name=request,proto3" json:"request,omitempty"`
+	// The backup that has served the request; empty until then, and if that has failed.
+	Snapshot      string `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackBackup) Reset() {
+	*x = StackBackup{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackBackup) ProtoMessage() {}
+
+func (x *StackBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackBackup.ProtoReflect.Descriptor instead.
+func (*StackBackup) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *StackBackup) GetRequestedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RequestedAt
+	}
+	return nil
+}
+
+func (x *StackBackup) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+func (x *StackBackup) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+type StackDataRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackDataRequest) Reset() {
+	*x = StackDataRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackDataRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackDataRequest) ProtoMessage() {}
+
+func (x *StackDataRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackDataRequest.ProtoReflect.Descriptor instead.
+func (*StackDataRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *StackDataRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+type StackData struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stack  string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Places []*Place               `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
+	// The replica, as SERVICE.SLOT, of a service or a volume that has the same name as the stack; empty if there is none.
+	Namesake      string `protobuf:"bytes,3,opt,name=namesake,proto3" json:"namesake,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackData) Reset() {
+	*x = StackData{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackData) ProtoMessage() {}
+
+func (x *StackData) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackData.ProtoReflect.Descriptor instead.
+func (*StackData) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *StackData) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *StackData) GetPlaces() []*Place {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *StackData) GetNamesake() string {
+	if x != nil {
+		return x.Namesake
+	}
+	return ""
+}
+
+type RequestStackBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// As in RequestBackupRequest.
+	AcceptSize    bool `protobuf:"varint,2,opt,name=accept_size,json=acceptSize,proto3" json:"accept_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestStackBackupRequest) Reset() {
+	*x = RequestStackBackupRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestStackBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestStackBackupRequest) ProtoMessage() {}
+
+func (x *RequestStackBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestStackBackupRequest.ProtoReflect.Descriptor instead.
+func (*RequestStackBackupRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *RequestStackBackupRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RequestStackBackupRequest) GetAcceptSize() bool {
+	if x != nil {
+		return x.AcceptSize
+	}
+	return false
+}
+
+type RestoreStackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// As in BackupSelector. Without at, the backups that were last requested together are preferred to newer ones of only
+	// some of the data.
+	Target string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	At     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	// The IDs of backups to prefer instead, such as those that a dry run has returned.
+	Snapshots []string `protobuf:"bytes,4,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	// As in RestoreVolumeRequest.
+	Node    string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
+	Replace bool   `protobuf:"varint,6,opt,name=replace,proto3" json:"replace,omitempty"`
+	DryRun  bool   `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// As in MoveStackRequest.
+	Skip          []string `protobuf:"bytes,8,rep,name=skip,proto3" json:"skip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreStackRequest) Reset() {
+	*x = RestoreStackRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreStackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreStackRequest) ProtoMessage() {}
+
+func (x *RestoreStackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreStackRequest.ProtoReflect.Descriptor instead.
+func (*RestoreStackRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *RestoreStackRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RestoreStackRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *RestoreStackRequest) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *RestoreStackRequest) GetSnapshots() []string {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *RestoreStackRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RestoreStackRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *RestoreStackRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *RestoreStackRequest) GetSkip() []string {
+	if x != nil {
+		return x.Skip
+	}
+	return nil
+}
+
 var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x16skep/v1/recovery.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xa9\x03\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x16skep/v1/recovery.proto\x1a\x19skep/v1/stackcopies.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xa9\x03\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
@@ -2181,7 +2526,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"\x1b\n" +
 	"\x19RequestSwarmBackupRequest\"/\n" +
 	"\x19RemoveBackupTargetRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf9\x06\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xc8\a\n" +
 	"\fBackupStatus\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
@@ -2206,7 +2551,9 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\awaiting\x18\x12 \x01(\tR\awaiting\x12\x10\n" +
 	"\x03all\x18\x13 \x01(\bR\x03all\x129\n" +
 	"\n" +
-	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\xc7\x04\n" +
+	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\x12\x14\n" +
+	"\x05stack\x18\x15 \x01(\tR\x05stack\x127\n" +
+	"\fstack_backup\x18\x16 \x01(\v2\x14.skep.v1.StackBackupR\vstackBackup\"\xc7\x04\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -2317,7 +2664,30 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
 	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12&\n" +
-	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\xce\x0f\n" +
+	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places\"\x82\x01\n" +
+	"\vStackBackup\x12=\n" +
+	"\frequested_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestedAt\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\x04R\arequest\x12\x1a\n" +
+	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\"(\n" +
+	"\x10StackDataRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\"e\n" +
+	"\tStackData\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12&\n" +
+	"\x06places\x18\x02 \x03(\v2\x0e.skep.v1.PlaceR\x06places\x12\x1a\n" +
+	"\bnamesake\x18\x03 \x01(\tR\bnamesake\"R\n" +
+	"\x19RequestStackBackupRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x1f\n" +
+	"\vaccept_size\x18\x02 \x01(\bR\n" +
+	"acceptSize\"\xe8\x01\n" +
+	"\x13RestoreStackRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1c\n" +
+	"\tsnapshots\x18\x04 \x03(\tR\tsnapshots\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x12\x18\n" +
+	"\areplace\x18\x06 \x01(\bR\areplace\x12\x17\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04skip\x18\b \x03(\tR\x04skip2\xca\x13\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12n\n" +
@@ -2357,7 +2727,17 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\rRestoreVolume\x12\x1d.skep.v1.RestoreVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12S\n" +
 	"\bReadDump\x12\x17.skep.v1.BackupSelector\x1a\x11.skep.v1.DumpPart\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x02 \x010\x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rswarm-manager\x18\x02 \x010\x01\x12[\n" +
+	"\fGetStackCopy\x12\x1c.skep.v1.GetStackCopyRequest\x1a\x12.skep.v1.StackCopy\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12i\n" +
+	"\rCopyStackData\x12\x1d.skep.v1.CopyStackDataRequest\x1a\x1e.skep.v1.CopyStackDataResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12X\n" +
+	"\fGetStackData\x12\x19.skep.v1.StackDataRequest\x1a\x12.skep.v1.StackData\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12w\n" +
+	"\x12RequestStackBackup\x12\".skep.v1.RequestStackBackupRequest\x1a\".skep.v1.RequestAllBackupsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12_\n" +
+	"\fRestoreStack\x12\x1c.skep.v1.RestoreStackRequest\x1a\x16.skep.v1.StackTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_volumebackups_proto_rawDescOnce sync.Once
@@ -2371,7 +2751,7 @@ func file_skep_v1_volumebackups_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumebackups_proto_rawDescData
 }
 
-var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupTarget)(nil),              // 0: skep.v1.BackupTarget
 	(*BackupWriter)(nil),              // 1: skep.v1.BackupWriter
@@ -2403,109 +2783,133 @@ var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*RestoreVolumeRequest)(nil),      // 27: skep.v1.RestoreVolumeRequest
 	(*DumpPart)(nil),                  // 28: skep.v1.DumpPart
 	(*VolumeOverview)(nil),            // 29: skep.v1.VolumeOverview
-	nil,                               // 30: skep.v1.VolumeBackup.SizesEntry
-	(*timestamppb.Timestamp)(nil),     // 31: google.protobuf.Timestamp
-	(*Slot)(nil),                      // 32: skep.v1.Slot
-	(*PlaceReport)(nil),               // 33: skep.v1.PlaceReport
-	(*SlotVolumes)(nil),               // 34: skep.v1.SlotVolumes
-	(*NodeVolume)(nil),                // 35: skep.v1.NodeVolume
-	(*VolumeTransfer)(nil),            // 36: skep.v1.VolumeTransfer
-	(*ListedCopy)(nil),                // 37: skep.v1.ListedCopy
-	(*Place)(nil),                     // 38: skep.v1.Place
-	(*ListPlacesRequest)(nil),         // 39: skep.v1.ListPlacesRequest
-	(*DismissPlacesRequest)(nil),      // 40: skep.v1.DismissPlacesRequest
-	(*ContinueRecoveryRequest)(nil),   // 41: skep.v1.ContinueRecoveryRequest
-	(*SkipRestoreRequest)(nil),        // 42: skep.v1.SkipRestoreRequest
-	(*PlaceList)(nil),                 // 43: skep.v1.PlaceList
-	(*RecoveryReport)(nil),            // 44: skep.v1.RecoveryReport
-	(*SkipRestoreResponse)(nil),       // 45: skep.v1.SkipRestoreResponse
+	(*StackBackup)(nil),               // 30: skep.v1.StackBackup
+	(*StackDataRequest)(nil),          // 31: skep.v1.StackDataRequest
+	(*StackData)(nil),                 // 32: skep.v1.StackData
+	(*RequestStackBackupRequest)(nil), // 33: skep.v1.RequestStackBackupRequest
+	(*RestoreStackRequest)(nil),       // 34: skep.v1.RestoreStackRequest
+	nil,                               // 35: skep.v1.VolumeBackup.SizesEntry
+	(*timestamppb.Timestamp)(nil),     // 36: google.protobuf.Timestamp
+	(*Slot)(nil),                      // 37: skep.v1.Slot
+	(*PlaceReport)(nil),               // 38: skep.v1.PlaceReport
+	(*SlotVolumes)(nil),               // 39: skep.v1.SlotVolumes
+	(*NodeVolume)(nil),                // 40: skep.v1.NodeVolume
+	(*VolumeTransfer)(nil),            // 41: skep.v1.VolumeTransfer
+	(*ListedCopy)(nil),                // 42: skep.v1.ListedCopy
+	(*Place)(nil),                     // 43: skep.v1.Place
+	(*ListPlacesRequest)(nil),         // 44: skep.v1.ListPlacesRequest
+	(*DismissPlacesRequest)(nil),      // 45: skep.v1.DismissPlacesRequest
+	(*ContinueRecoveryRequest)(nil),   // 46: skep.v1.ContinueRecoveryRequest
+	(*SkipRestoreRequest)(nil),        // 47: skep.v1.SkipRestoreRequest
+	(*GetStackCopyRequest)(nil),       // 48: skep.v1.GetStackCopyRequest
+	(*CopyStackDataRequest)(nil),      // 49: skep.v1.CopyStackDataRequest
+	(*PlaceList)(nil),                 // 50: skep.v1.PlaceList
+	(*RecoveryReport)(nil),            // 51: skep.v1.RecoveryReport
+	(*SkipRestoreResponse)(nil),       // 52: skep.v1.SkipRestoreResponse
+	(*StackCopy)(nil),                 // 53: skep.v1.StackCopy
+	(*CopyStackDataResponse)(nil),     // 54: skep.v1.CopyStackDataResponse
+	(*StackTransfer)(nil),             // 55: skep.v1.StackTransfer
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	11, // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
-	31, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
+	36, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
 	1,  // 2: skep.v1.BackupTarget.second_writer:type_name -> skep.v1.BackupWriter
-	31, // 3: skep.v1.BackupWriter.time:type_name -> google.protobuf.Timestamp
+	36, // 3: skep.v1.BackupWriter.time:type_name -> google.protobuf.Timestamp
 	1,  // 4: skep.v1.Generation.ancestors:type_name -> skep.v1.BackupWriter
 	0,  // 5: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
 	0,  // 6: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
-	32, // 7: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
-	31, // 8: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
+	37, // 7: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
+	36, // 8: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
 	11, // 9: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
 	11, // 10: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
 	11, // 11: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
 	11, // 12: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
-	31, // 13: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
-	31, // 14: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
+	36, // 13: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
+	36, // 14: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
 	11, // 15: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
 	11, // 16: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
-	31, // 17: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
-	31, // 18: skep.v1.BackupStatus.removed_at:type_name -> google.protobuf.Timestamp
-	31, // 19: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	31, // 20: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	33, // 21: skep.v1.BackupResult.places:type_name -> skep.v1.PlaceReport
-	31, // 22: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	30, // 23: skep.v1.VolumeBackup.sizes:type_name -> skep.v1.VolumeBackup.SizesEntry
-	10, // 24: skep.v1.RequestAllBackupsResponse.requested:type_name -> skep.v1.BackupStatus
-	19, // 25: skep.v1.PruneBackupsResponse.repositories:type_name -> skep.v1.PrunedRepository
-	12, // 26: skep.v1.PrunedRepository.expired:type_name -> skep.v1.VolumeBackup
-	32, // 27: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
-	10, // 28: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	31, // 29: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	32, // 30: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	12, // 31: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	26, // 32: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
-	31, // 33: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
-	31, // 34: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
-	24, // 35: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	34, // 36: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	35, // 37: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	36, // 38: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	10, // 39: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	37, // 40: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
-	38, // 41: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
-	4,  // 42: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	4,  // 43: skep.v1.VolumeBackups.MoveBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	6,  // 44: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	9,  // 45: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	8,  // 46: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
-	13, // 47: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	14, // 48: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
-	39, // 49: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
-	40, // 50: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
-	16, // 51: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
-	17, // 52: skep.v1.VolumeBackups.PruneBackups:input_type -> skep.v1.PruneBackupsRequest
-	3,  // 53: skep.v1.VolumeBackups.ClaimBackups:input_type -> skep.v1.ClaimBackupsRequest
-	41, // 54: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
-	42, // 55: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
-	20, // 56: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	22, // 57: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	24, // 58: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	27, // 59: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	24, // 60: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	5,  // 61: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	5,  // 62: skep.v1.VolumeBackups.MoveBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	7,  // 63: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 64: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	7,  // 65: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
-	10, // 66: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	15, // 67: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
-	43, // 68: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
-	43, // 69: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
-	23, // 70: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
-	18, // 71: skep.v1.VolumeBackups.PruneBackups:output_type -> skep.v1.PruneBackupsResponse
-	2,  // 72: skep.v1.VolumeBackups.ClaimBackups:output_type -> skep.v1.Generation
-	44, // 73: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
-	45, // 74: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
-	21, // 75: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	23, // 76: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	25, // 77: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	36, // 78: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	28, // 79: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	61, // [61:80] is the sub-list for method output_type
-	42, // [42:61] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	36, // 17: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
+	36, // 18: skep.v1.BackupStatus.removed_at:type_name -> google.protobuf.Timestamp
+	30, // 19: skep.v1.BackupStatus.stack_backup:type_name -> skep.v1.StackBackup
+	36, // 20: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	36, // 21: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	38, // 22: skep.v1.BackupResult.places:type_name -> skep.v1.PlaceReport
+	36, // 23: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	35, // 24: skep.v1.VolumeBackup.sizes:type_name -> skep.v1.VolumeBackup.SizesEntry
+	10, // 25: skep.v1.RequestAllBackupsResponse.requested:type_name -> skep.v1.BackupStatus
+	19, // 26: skep.v1.PruneBackupsResponse.repositories:type_name -> skep.v1.PrunedRepository
+	12, // 27: skep.v1.PrunedRepository.expired:type_name -> skep.v1.VolumeBackup
+	37, // 28: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
+	10, // 29: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	36, // 30: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	37, // 31: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	12, // 32: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	26, // 33: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
+	36, // 34: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
+	36, // 35: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
+	24, // 36: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	39, // 37: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	40, // 38: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	41, // 39: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	10, // 40: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	42, // 41: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
+	43, // 42: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
+	36, // 43: skep.v1.StackBackup.requested_at:type_name -> google.protobuf.Timestamp
+	43, // 44: skep.v1.StackData.places:type_name -> skep.v1.Place
+	36, // 45: skep.v1.RestoreStackRequest.at:type_name -> google.protobuf.Timestamp
+	4,  // 46: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	4,  // 47: skep.v1.VolumeBackups.MoveBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	6,  // 48: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	9,  // 49: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	8,  // 50: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
+	13, // 51: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	14, // 52: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
+	44, // 53: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
+	45, // 54: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
+	16, // 55: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
+	17, // 56: skep.v1.VolumeBackups.PruneBackups:input_type -> skep.v1.PruneBackupsRequest
+	3,  // 57: skep.v1.VolumeBackups.ClaimBackups:input_type -> skep.v1.ClaimBackupsRequest
+	46, // 58: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
+	47, // 59: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
+	20, // 60: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	22, // 61: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	24, // 62: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	27, // 63: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	24, // 64: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	48, // 65: skep.v1.VolumeBackups.GetStackCopy:input_type -> skep.v1.GetStackCopyRequest
+	49, // 66: skep.v1.VolumeBackups.CopyStackData:input_type -> skep.v1.CopyStackDataRequest
+	31, // 67: skep.v1.VolumeBackups.GetStackData:input_type -> skep.v1.StackDataRequest
+	33, // 68: skep.v1.VolumeBackups.RequestStackBackup:input_type -> skep.v1.RequestStackBackupRequest
+	34, // 69: skep.v1.VolumeBackups.RestoreStack:input_type -> skep.v1.RestoreStackRequest
+	5,  // 70: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	5,  // 71: skep.v1.VolumeBackups.MoveBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	7,  // 72: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 73: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	7,  // 74: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	10, // 75: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	15, // 76: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
+	50, // 77: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
+	50, // 78: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
+	23, // 79: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
+	18, // 80: skep.v1.VolumeBackups.PruneBackups:output_type -> skep.v1.PruneBackupsResponse
+	2,  // 81: skep.v1.VolumeBackups.ClaimBackups:output_type -> skep.v1.Generation
+	51, // 82: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
+	52, // 83: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
+	21, // 84: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	23, // 85: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	25, // 86: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	41, // 87: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	28, // 88: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	53, // 89: skep.v1.VolumeBackups.GetStackCopy:output_type -> skep.v1.StackCopy
+	54, // 90: skep.v1.VolumeBackups.CopyStackData:output_type -> skep.v1.CopyStackDataResponse
+	32, // 91: skep.v1.VolumeBackups.GetStackData:output_type -> skep.v1.StackData
+	15, // 92: skep.v1.VolumeBackups.RequestStackBackup:output_type -> skep.v1.RequestAllBackupsResponse
+	55, // 93: skep.v1.VolumeBackups.RestoreStack:output_type -> skep.v1.StackTransfer
+	70, // [70:94] is the sub-list for method output_type
+	46, // [46:70] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }
@@ -2516,6 +2920,7 @@ func file_skep_v1_volumebackups_proto_init() {
 	file_skep_v1_access_proto_init()
 	file_skep_v1_places_proto_init()
 	file_skep_v1_recovery_proto_init()
+	file_skep_v1_stackcopies_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumes_proto_init()
 	type x struct{}
@@ -2524,7 +2929,7 @@ func file_skep_v1_volumebackups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumebackups_proto_rawDesc), len(file_skep_v1_volumebackups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -40,6 +40,11 @@ const (
 	VolumeBackups_ListVolumeBackups_FullMethodName  = "/skep.v1.VolumeBackups/ListVolumeBackups"
 	VolumeBackups_RestoreVolume_FullMethodName      = "/skep.v1.VolumeBackups/RestoreVolume"
 	VolumeBackups_ReadDump_FullMethodName           = "/skep.v1.VolumeBackups/ReadDump"
+	VolumeBackups_GetStackCopy_FullMethodName       = "/skep.v1.VolumeBackups/GetStackCopy"
+	VolumeBackups_CopyStackData_FullMethodName      = "/skep.v1.VolumeBackups/CopyStackData"
+	VolumeBackups_GetStackData_FullMethodName       = "/skep.v1.VolumeBackups/GetStackData"
+	VolumeBackups_RequestStackBackup_FullMethodName = "/skep.v1.VolumeBackups/RequestStackBackup"
+	VolumeBackups_RestoreStack_FullMethodName       = "/skep.v1.VolumeBackups/RestoreStack"
 )
 
 // VolumeBackupsClient is the client API for VolumeBackups service.
@@ -85,6 +90,17 @@ type VolumeBackupsClient interface {
 	RestoreVolume(ctx context.Context, in *RestoreVolumeRequest, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// ReadDump streams the output of the dump command that a backup holds.
 	ReadDump(ctx context.Context, in *BackupSelector, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DumpPart], error)
+	// GetStackCopy returns the record of a stack that is a copy, or an empty one.
+	GetStackCopy(ctx context.Context, in *GetStackCopyRequest, opts ...grpc.CallOption) (*StackCopy, error)
+	// CopyStackData makes a new stack a copy of another, and starts to restore the newest backups of that into its volumes.
+	// For a stack that is such a copy already, it restores only the volumes that are missing.
+	CopyStackData(ctx context.Context, in *CopyStackDataRequest, opts ...grpc.CallOption) (*CopyStackDataResponse, error)
+	// GetStackData lists where a stack keeps data. It fails with NOT_FOUND if no stack has the name.
+	GetStackData(ctx context.Context, in *StackDataRequest, opts ...grpc.CallOption) (*StackData, error)
+	// RequestStackBackup asks for a backup of all data of a stack that is covered.
+	RequestStackBackup(ctx context.Context, in *RequestStackBackupRequest, opts ...grpc.CallOption) (*RequestAllBackupsResponse, error)
+	// RestoreStack starts to restore all data of a stack. Its services stop once, and start when all of it is back.
+	RestoreStack(ctx context.Context, in *RestoreStackRequest, opts ...grpc.CallOption) (*StackTransfer, error)
 }
 
 type volumeBackupsClient struct {
@@ -294,6 +310,56 @@ func (c *volumeBackupsClient) ReadDump(ctx context.Context, in *BackupSelector, 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type VolumeBackups_ReadDumpClient = grpc.ServerStreamingClient[DumpPart]
 
+func (c *volumeBackupsClient) GetStackCopy(ctx context.Context, in *GetStackCopyRequest, opts ...grpc.CallOption) (*StackCopy, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackCopy)
+	err := c.cc.Invoke(ctx, VolumeBackups_GetStackCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) CopyStackData(ctx context.Context, in *CopyStackDataRequest, opts ...grpc.CallOption) (*CopyStackDataResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CopyStackDataResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_CopyStackData_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) GetStackData(ctx context.Context, in *StackDataRequest, opts ...grpc.CallOption) (*StackData, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackData)
+	err := c.cc.Invoke(ctx, VolumeBackups_GetStackData_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) RequestStackBackup(ctx context.Context, in *RequestStackBackupRequest, opts ...grpc.CallOption) (*RequestAllBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequestAllBackupsResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_RequestStackBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) RestoreStack(ctx context.Context, in *RestoreStackRequest, opts ...grpc.CallOption) (*StackTransfer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StackTransfer)
+	err := c.cc.Invoke(ctx, VolumeBackups_RestoreStack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // VolumeBackupsServer is the server API for VolumeBackups service.
 // All implementations must embed UnimplementedVolumeBackupsServer
 // for forward compatibility.
@@ -337,6 +403,17 @@ type VolumeBackupsServer interface {
 	RestoreVolume(context.Context, *RestoreVolumeRequest) (*VolumeTransfer, error)
 	// ReadDump streams the output of the dump command that a backup holds.
 	ReadDump(*BackupSelector, grpc.ServerStreamingServer[DumpPart]) error
+	// GetStackCopy returns the record of a stack that is a copy, or an empty one.
+	GetStackCopy(context.Context, *GetStackCopyRequest) (*StackCopy, error)
+	// CopyStackData makes a new stack a copy of another, and starts to restore the newest backups of that into its volumes.
+	// For a stack that is such a copy already, it restores only the volumes that are missing.
+	CopyStackData(context.Context, *CopyStackDataRequest) (*CopyStackDataResponse, error)
+	// GetStackData lists where a stack keeps data. It fails with NOT_FOUND if no stack has the name.
+	GetStackData(context.Context, *StackDataRequest) (*StackData, error)
+	// RequestStackBackup asks for a backup of all data of a stack that is covered.
+	RequestStackBackup(context.Context, *RequestStackBackupRequest) (*RequestAllBackupsResponse, error)
+	// RestoreStack starts to restore all data of a stack. Its services stop once, and start when all of it is back.
+	RestoreStack(context.Context, *RestoreStackRequest) (*StackTransfer, error)
 	mustEmbedUnimplementedVolumeBackupsServer()
 }
 
@@ -403,6 +480,21 @@ func (UnimplementedVolumeBackupsServer) RestoreVolume(context.Context, *RestoreV
 }
 func (UnimplementedVolumeBackupsServer) ReadDump(*BackupSelector, grpc.ServerStreamingServer[DumpPart]) error {
 	return status.Error(codes.Unimplemented, "method ReadDump not implemented")
+}
+func (UnimplementedVolumeBackupsServer) GetStackCopy(context.Context, *GetStackCopyRequest) (*StackCopy, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetStackCopy not implemented")
+}
+func (UnimplementedVolumeBackupsServer) CopyStackData(context.Context, *CopyStackDataRequest) (*CopyStackDataResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CopyStackData not implemented")
+}
+func (UnimplementedVolumeBackupsServer) GetStackData(context.Context, *StackDataRequest) (*StackData, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetStackData not implemented")
+}
+func (UnimplementedVolumeBackupsServer) RequestStackBackup(context.Context, *RequestStackBackupRequest) (*RequestAllBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequestStackBackup not implemented")
+}
+func (UnimplementedVolumeBackupsServer) RestoreStack(context.Context, *RestoreStackRequest) (*StackTransfer, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreStack not implemented")
 }
 func (UnimplementedVolumeBackupsServer) mustEmbedUnimplementedVolumeBackupsServer() {}
 func (UnimplementedVolumeBackupsServer) testEmbeddedByValue()                       {}
@@ -760,6 +852,96 @@ func _VolumeBackups_ReadDump_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type VolumeBackups_ReadDumpServer = grpc.ServerStreamingServer[DumpPart]
 
+func _VolumeBackups_GetStackCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetStackCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).GetStackCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_GetStackCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).GetStackCopy(ctx, req.(*GetStackCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_CopyStackData_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CopyStackDataRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).CopyStackData(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_CopyStackData_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).CopyStackData(ctx, req.(*CopyStackDataRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_GetStackData_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StackDataRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).GetStackData(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_GetStackData_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).GetStackData(ctx, req.(*StackDataRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_RequestStackBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequestStackBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).RequestStackBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_RequestStackBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).RequestStackBackup(ctx, req.(*RequestStackBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_RestoreStack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreStackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).RestoreStack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_RestoreStack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).RestoreStack(ctx, req.(*RestoreStackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // VolumeBackups_ServiceDesc is the grpc.ServiceDesc for VolumeBackups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -838,6 +1020,26 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RestoreVolume",
 			Handler:    _VolumeBackups_RestoreVolume_Handler,
+		},
+		{
+			MethodName: "GetStackCopy",
+			Handler:    _VolumeBackups_GetStackCopy_Handler,
+		},
+		{
+			MethodName: "CopyStackData",
+			Handler:    _VolumeBackups_CopyStackData_Handler,
+		},
+		{
+			MethodName: "GetStackData",
+			Handler:    _VolumeBackups_GetStackData_Handler,
+		},
+		{
+			MethodName: "RequestStackBackup",
+			Handler:    _VolumeBackups_RequestStackBackup_Handler,
+		},
+		{
+			MethodName: "RestoreStack",
+			Handler:    _VolumeBackups_RestoreStack_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -20,6 +20,8 @@ const (
 	VariablesKind = "skep.variables"
 	// ImportedProjectKind is the kind of the resources that list the files of an imported project. Each is named KIND/STACK.
 	ImportedProjectKind = "skep.imported-project"
+	// StackCopyKind is the kind of the resources that mark a stack as a copy of another. Each is named KIND/STACK.
+	StackCopyKind = "skep.stack-copy"
 	// ProjectVolumeKind is the kind of the resources that list the initial files of a volume. Each is named KIND/VOLUME.
 	ProjectVolumeKind = "skep.project-volume"
 	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.
@@ -117,6 +119,9 @@ const (
 
 // HTTPSKind is the kind and name of the resource that holds the settings of the HTTPS router.
 const HTTPSKind = "skep.https"
+
+// MaintenanceKind is the kind of the resources that keep the routes of a stack in maintenance. Each is named KIND/STACK.
+const MaintenanceKind = "skep.maintenance"
 
 // The kinds of the resources that hold the router's certificates, and what is needed to obtain them.
 const (
