@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net/url"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
@@ -44,4 +45,10 @@ func (c *Client) LocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, e
 // RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
 func (c *Client) RotateLocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
 	return call[skepv1.GetLocalRootResponse](ctx, c, post("/https/root", nil, new(skepv1.RotateLocalRootRequest)))
+}
+
+// SetMaintenance begins or ends the maintenance of a stack, during which its routes respond with status 503. The change is
+// in effect everywhere unless the response has unconfirmed nodes; the call can then be repeated.
+func (c *Client) SetMaintenance(ctx context.Context, req *skepv1.SetMaintenanceRequest) (*skepv1.SetMaintenanceResponse, error) {
+	return call[skepv1.SetMaintenanceResponse](ctx, c, post("/stacks/"+url.PathEscape(req.GetStack())+"/maintenance", nil, req))
 }

@@ -2,11 +2,14 @@ package harness
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -88,7 +91,43 @@ func (w *WebApp) WantPage(t *testing.T, url string, texts ...string) {
 // WithoutFailures calls f while the visitor gets some pages in turn. Every request must succeed.
 func (w *WebApp) WithoutFailures(t *testing.T, f func(), urls ...string) {
 	t.Helper()
-	client, done, count := w.Client(t), make(chan struct{}), 0
+	client := w.Client(t)
+	visitDuring(t, f, func(n int) error {
+		_, err := Body(client.Get(urls[n%len(urls)]))
+		return err
+	})
+}
+
+// WithPageOrSite calls f, which begins and ends a maintenance, while the visitor gets some URLs. Every response must be the
+// default maintenance page, or succeed with the URL's text.
+func (w *WebApp) WithPageOrSite(t *testing.T, f func(), texts map[string]string) {
+	t.Helper()
+	client, urls, pages := w.Client(t), slices.Sorted(maps.Keys(texts)), 0
+	visitDuring(t, f, func(n int) error {
+		url := urls[n%len(urls)]
+		resp, err := client.Get(url)
+		if err != nil {
+			return err
+		}
+		want := texts[url]
+		if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
+			want = "Down for maintenance"
+			pages++
+		} else if resp.StatusCode != http.StatusOK {
+			return errors.Join(fmt.Errorf("%s: %s", url, resp.Status), resp.Body.Close())
+		}
+		body, err := io.ReadAll(resp.Body)
+		return errors.Join(err, resp.Body.Close(), Contains(string(body), want))
+	})
+	if t.Logf("%d maintenance pages", pages); pages == 0 {
+		t.Error("the visitor has never got the maintenance page")
+	}
+}
+
+// visitDuring calls f, and meanwhile calls request ten times a second, with the number of its earlier calls.
+func visitDuring(t *testing.T, f func(), request func(n int) error) {
+	t.Helper()
+	done, count := make(chan struct{}), 0
 	var visitor sync.WaitGroup
 	visitor.Go(func() {
 		for ; ; count++ {
@@ -97,7 +136,7 @@ func (w *WebApp) WithoutFailures(t *testing.T, f func(), urls ...string) {
 				return
 			case <-time.After(100 * time.Millisecond):
 			}
-			if _, err := Body(client.Get(urls[count%len(urls)])); err != nil {
+			if err := request(count); err != nil {
 				t.Errorf("at %s: %v", time.Now().Format(TimeFormat), err)
 			}
 		}

@@ -54,7 +54,10 @@ func TestWebApp(t *testing.T) {
 		})},
 		{"MajorUpgrade", func(t *testing.T) {
 			s.AddPostgres17(t)
-			s.Sh(t, s.Commands(t, "examples/webapp/README.md", "Upgrading PostgreSQL"))
+			s.WithPageOrSite(t, func() {
+				s.Sh(t, s.Commands(t, "docs/use/database.md", "Upgrading to a major version"))
+			}, map[string]string{site: `"uploads":1`, site + "uploads/1": photo})
+			s.WantProblem(t, "m1", time.Minute)
 			s.Follow(t, "Deleting the old database")
 			s.Sh(t, "skep exec webapp_db psql -U postgres -Atc 'SHOW server_version' | grep ^17")
 		}},

@@ -232,6 +232,7 @@ func (r *managerRole) register(m *member) {
 		features.Register(s, operations, features.Nodes{
 			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
 			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs, DeploymentProgress: progress, Routed: routed,
+			ConfirmRouters: dispatch.ConfirmRouters,
 		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)

@@ -90,6 +90,26 @@ func (d *Dispatcher) AwaitRouters(ctx context.Context, index uint64) error {
 	})
 }
 
+// ConfirmRouters is AwaitRouters, but when ctx is done, it returns the IDs of the nodes that it was still waiting for. It
+// fails if this manager is no longer the leader.
+func (d *Dispatcher) ConfirmRouters(ctx context.Context, index uint64) (behind []string, err error) {
+	if d.AwaitRouters(ctx, index) == nil {
+		return nil, nil
+	}
+	n := d.networks
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.table == nil {
+		return nil, errStopped()
+	}
+	for id := range n.routes.RoutingNodes() {
+		if n.version < index || n.routerIsBehind(id, index) {
+			behind = append(behind, id)
+		}
+	}
+	return behind, nil
+}
+
 // routerIsBehind reports whether a node's router may serve an earlier state than that of a raft index. Callers hold mu.
 func (n *networks) routerIsBehind(nodeID string, index uint64) bool {
 	w := n.watchers[nodeID]

@@ -221,3 +221,15 @@ func TestDrainIsShortWhileNoTaskServes(t *testing.T) {
 		})
 	}
 }
+
+func TestConfirmRoutersNamesThoseBehind(t *testing.T) {
+	withRoute(t, func(r routeRig) {
+		r.streams["n1"].end()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+		defer cancel()
+		if behind, err := r.d.ConfirmRouters(ctx, r.state.View().Index()); err != nil || !slices.Equal(behind, []string{"n1"}) {
+			r.Errorf("behind: %q, %v", behind, err)
+		}
+	})
+}

@@ -3,6 +3,7 @@
 package features
 
 import (
+	"context"
 	"crypto/rand"
 
 	"google.golang.org/grpc"
@@ -46,6 +47,7 @@ type Nodes struct {
 	MeasureAnonymous   releases.Measurer
 	Call               hostpaths.Caller
 	Routed             func(*api.Task) bool
+	ConfirmRouters     func(ctx context.Context, index uint64) (behind []string, err error)
 	DeploymentLogs     *deploylogs.Store
 	DeploymentProgress *deployprogress.Board
 }
@@ -54,6 +56,7 @@ type Nodes struct {
 func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	control, state := ops.New(config), config.State
 	https := httpsadmin.New(state, rand.Reader)
+	https.ConfirmRouters = nodes.ConfirmRouters
 	if nodes.Network != nil {
 		https.Dial = nodes.Network.Dial
 	}

@@ -40,6 +40,7 @@ func All() []Kind {
 		{model.EndedDeploymentsKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.DeploymentHistoryKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.ImportedProjectKind, Stack, Operators, NoInput, Unlisted, stackInKey}, // only names
+		{model.MaintenanceKind, Stack, Everyone, NoInput, Listed, stackInKey},
 		{model.LimitKind, Stack, Everyone, NoInput, Unlisted, nil},
 
 		// Services.

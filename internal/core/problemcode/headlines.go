@@ -111,6 +111,7 @@ func Headlines() map[string]string {
 		ImageNotTrusted:          "the image is not trusted",
 		UserCertificate:          "users need new certificates",
 		NotifyFailing:            "messages are not delivered",
+		Maintenance:              "in maintenance",
 		DeploymentRunning:        "being deployed",
 		ListensAtOneAddress:      "listens at only one address",
 		AnonymousVolume:          "data is in an anonymous volume",

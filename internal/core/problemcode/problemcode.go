@@ -170,6 +170,7 @@ const (
 
 // Area: notes.
 const (
+	Maintenance         = "maintenance"
 	DeploymentRunning   = "deployment-running"
 	ListensAtOneAddress = "listens-at-one-address"
 	AnonymousVolume     = "anonymous-volume"

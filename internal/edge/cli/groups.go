@@ -16,7 +16,7 @@ type group struct{ id, title, commands string }
 func groups() []group {
 	return []group{
 		{"everyday", "Everyday commands:", "deploy exec explain logs ls ps rm rollback status token ui up"},
-		{"releases", "Releases and jobs:", "deployments git history load pause promote restart resume run runs scale"},
+		{"releases", "Releases and jobs:", "deployments git history load maintenance pause promote restart resume run runs scale"},
 		{"data", "Data, secrets and networks:", "backup cp env forward https net plugin registry secret volume"},
 		{"swarm", "Nodes and monitoring:", "ca disk drain events lock name nodes notify pin rebalance top unlock"},
 		{"access", "Users and rules:", "allow audit defaults disallow limit login policy sso team trust user whoami"},

@@ -68,7 +68,8 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	node[restart] = servicecmd.RestartCommand(a, node[restart])
 	root.AddCommand(slices.Concat(
 		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a), gitcmd.Commands(a),
-		dockerHabits(), []*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
+		dockerHabits(),
+		[]*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), httpscmd.MaintenanceCommand(a), plugincmd.Command(a)},
 	)...)
 	addAliases(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)

@@ -74,6 +74,7 @@ func samples() map[string]kindSample {
 		"skep.key-rotation":       {new(skepv1.KeyRotation), ""},
 		"skep.level":              {new(skepv1.SwarmLevel), ""},
 		"skep.limit":              {new(skepv1.StackLimit), "shop"},
+		"skep.maintenance":        {new(skepv1.StackMaintenance), "shop"},
 		"skep.net-policy":         {new(skepv1.SwarmNetPolicy), ""},
 		"skep.notify":             {new(skepv1.NotifyRecord), "chat"},
 		"skep.policy":             {new(skepv1.SwarmPolicy), ""},

@@ -46,6 +46,7 @@ func WrittenKinds() map[string]string {
 	add(model.DeploymentKind, "DELETE stacks/{name}/deployment")
 	add(model.VariablesKind, "POST variables/{name}")
 	add(model.GitKind, putGit, "POST git/{name}/control git/{name}/rotate", "DELETE git/{name}")
+	add(model.MaintenanceKind, "POST stacks/{name}/maintenance")
 	add(model.LimitKind, "POST limits", "DELETE limits/{name}")
 	add(model.VolumeKind, "POST volumes/remove volumes/archive")
 	add(model.VolumeIndexKind, "POST volumes/assign volumes/release volumes/dismiss")

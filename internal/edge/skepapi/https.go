@@ -2,7 +2,9 @@ package skepapi
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/access/users"
@@ -55,5 +57,29 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Summary: "replaced the local authority",
 			Doc:     "Replaces the local authority and the certificates that it has issued, and returns the new root certificate.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RotateLocalRoot, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/stacks/{name}/maintenance", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
+			Summary: "switched the maintenance of stack",
+			Doc: "Begins or ends the maintenance of a stack, during which its routes respond with status 503. " +
+				"It waits up to 10 seconds for the routers, and names the nodes that have not confirmed the change.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.SetMaintenance, func(r *http.Request, req *skepv1.SetMaintenanceRequest) {
+			req.Stack = r.PathValue("name")
+			authz.SetChange(r.Context(), describeMaintenance(req))
+		}),
 	}
+}
+
+// describeMaintenance summarizes a request for the audit log.
+func describeMaintenance(req *skepv1.SetMaintenanceRequest) string {
+	if !req.GetOn() {
+		return "off"
+	}
+	text := "on"
+	if size := len(req.GetPage()); size > 0 {
+		text += fmt.Sprintf(", with a page of %d bytes", size)
+	}
+	if len(req.GetAllow()) > 0 {
+		text += fmt.Sprintf(", allowing %.500s", strings.Join(req.GetAllow(), ", "))
+	}
+	return text
 }

@@ -92,6 +92,8 @@ func actions() []action {
 		{"removeleft", "Remove", danger, "DELETE /services/{id}", planRemoveLeft},
 		{"dismissleft", "Dismiss", normal, controlGit, planDismissLeft},
 		{"variables", "Variables", normal, "POST /skep/v1/variables/{name}", planVariables},
+		{"maintenance", "Maintenance", normal, "POST /skep/v1/stacks/{name}/maintenance", planMaintenance},
+		{"endmaintenance", "End maintenance", primary, "POST /skep/v1/stacks/{name}/maintenance", planEndMaintenance},
 		{"removestack", "Remove", danger, "DELETE /services/{id}", planRemoveStack},
 		{"lines", "Last lines", normal, "GET /tasks/{id}/logs", showLines},
 		{"exec", "Run a command", normal, "POST /containers/{name...}/exec", planExec},

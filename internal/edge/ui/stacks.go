@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/core/access/teams"
+	"github.com/skep-dev/skep/internal/core/https/maintenance"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
@@ -103,6 +104,9 @@ func stacksPage(v *view) []section {
 		if gitsource.Records().Get(v.s, name).GetPaused() {
 			state = append(state, text(" "), tag("git paused"))
 		}
+		if maintenance.IsOn(v.s, name) {
+			state = append(state, text(" "), tag("maintenance"))
+		}
 		t.add(name, cell{linkTo("stack", name)}, state, cell{number(len(s))}, v.routeLinks(s.names()...), stacked(v.stackPorts(s)), changed)
 	}
 	return []section{
@@ -145,7 +149,7 @@ func stackPage(v *view) []section {
 	}
 	return slices.Concat(
 		[]section{
-			head.section(), v.problemsOf(ofStack(name, s)),
+			head.section(), notices("maintenance", v.maintenanceNotice(name)...), v.problemsOf(ofStack(name, s)),
 			notices("deployment", slices.Concat(v.deploymentNotice(name), v.variablesNotice(name), v.leftNotice(name))...),
 			notices("releases", v.releaseNotices(list)...), v.deploymentsCard(name),
 		},
@@ -159,8 +163,9 @@ func (s situation) stackButtons() toolbar {
 	if len(list) > 0 {
 		edit = edit.styled(normal)
 	}
-	list = append(list, edit, s.button("deploy", "name", name).as("Deploy a file", "").styled(normal), s.button("variables", "stack", name),
-		linkButton("Logs", address("logs", "name", name)), s.button("removestack", "stack", name).as("Remove stack", ""))
+	list = append(list, edit, s.button("deploy", "name", name).as("Deploy a file", "").styled(normal), s.button("variables", "stack", name))
+	list = append(list, s.maintenanceButtons(name)...)
+	list = append(list, linkButton("Logs", address("logs", "name", name)), s.button("removestack", "stack", name).as("Remove stack", ""))
 	if step, exists := s.stackStep(); exists {
 		return s.lead(step, list)
 	}

@@ -8,9 +8,12 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// convertUpdate converts the services and certificates of an update.
+// convertUpdate converts the services, certificates and pages of an update.
 func convertUpdate(u *skepv1.RouterUpdate) proxy.Update {
-	out := proxy.Update{Complete: u.GetComplete(), Services: map[string]*proxy.Service{}, Certificates: map[string]*proxy.Certificate{}}
+	out := proxy.Update{
+		Complete: u.GetComplete(), Services: map[string]*proxy.Service{}, Certificates: map[string]*proxy.Certificate{},
+		Pages: map[string]*proxy.Page{},
+	}
 	for _, id := range u.GetRemovedServices() {
 		out.Services[id] = nil
 	}
@@ -23,6 +26,12 @@ func convertUpdate(u *skepv1.RouterUpdate) proxy.Update {
 	for _, c := range u.GetCertificates() {
 		out.Certificates[c.GetName()] = &proxy.Certificate{Chain: c.GetChain(), Key: c.GetKey()}
 	}
+	for _, stack := range u.GetRemovedPages() {
+		out.Pages[stack] = nil
+	}
+	for _, p := range u.GetPages() {
+		out.Pages[p.GetStack()] = &proxy.Page{Content: p.GetContent(), Type: p.GetType()}
+	}
 	return out
 }
 
@@ -32,7 +41,12 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(), OnDemand: s.GetOnDemand(),
 		AllowPaths: s.GetAllowPaths(), UsersPaths: s.GetUsersPaths(), HidePassword: s.GetHidePassword(), PassPreflight: s.GetPassPreflight(),
 		AuthServer: s.GetAuthServer(), Tenant: s.GetTenant(), Headers: s.GetHeaders(), Compress: s.GetCompress(), Sticky: s.GetSticky(),
-		DownloadPause: s.GetDownloadPause().AsDuration(), SessionCookies: s.GetSessionCookies(),
+		DownloadPause: s.GetDownloadPause().AsDuration(), SessionCookies: s.GetSessionCookies(), Tasks: convertTasks(s.GetTasks()),
+	}
+	if m := s.GetMaintenance(); m != nil {
+		out.Maintenance = &proxy.Maintenance{
+			Stack: m.GetStack(), Allow: prefixes(m.GetAllow()), Tasks: convertTasks(m.GetTasks()), OnDemand: m.GetOnDemand(),
+		}
 	}
 	if a := s.GetAuth(); a != nil {
 		out.Auth = &proxy.ForwardAuth{Host: a.GetHost(), Path: a.GetPath(), Query: a.GetQuery(), Headers: a.GetHeaders(), Paths: a.GetPaths()}
@@ -51,9 +65,13 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 	for _, r := range s.GetRoutes() {
 		out.Routes = append(out.Routes, proxy.Route{Host: r.GetHost(), Path: r.GetPath(), Port: uint16(r.GetPort())})
 	}
-	for _, t := range s.GetTasks() {
+	return out
+}
+
+func convertTasks(tasks []*skepv1.RoutedTask) (out []proxy.Task) {
+	for _, t := range tasks {
 		if addr, err := netip.ParseAddr(t.GetAddress()); err == nil {
-			out.Tasks = append(out.Tasks, proxy.Task{
+			out = append(out, proxy.Task{
 				ID: t.GetId(), Name: t.GetName(), Network: t.GetNetworkId(), Addr: addr, Port: uint16(t.GetPort()), Weight: t.GetWeight(),
 				SpecVersion: t.GetSpecVersion(),
 			})

@@ -34,6 +34,9 @@ type Server struct {
 	// Dial connects to a TCP address of a node, to find programs that hold the router's ports; nil skips that. Set it
 	// before the first call.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// ConfirmRouters waits until ctx is done or the routers serve the state of a raft index, and returns the IDs of the
+	// nodes that do not; nil skips that. Set it before the first call.
+	ConfirmRouters func(ctx context.Context, index uint64) (behind []string, err error)
 
 	state  txn.State
 	random io.Reader

@@ -97,7 +97,9 @@ func Transfers(s *store.Snapshot, before teams.Owners) []Transfer {
 			add("the data of the removed replica "+volumes.SlotName(record), record.GetService())
 		}
 	}
-	for _, kept := range []struct{ kind, what string }{{model.VariablesKind, "variable set"}, {model.GitKind, "git connection"}} {
+	for _, kept := range []struct{ kind, what string }{
+		{model.VariablesKind, "variable set"}, {model.GitKind, "git connection"}, {model.MaintenanceKind, "maintenance page"},
+	} {
 		for r := range s.Whole().Below(kept.kind) { // these outlive their stack
 			stack := strings.TrimPrefix(model.NameOf(r), kept.kind+"/")
 			add(kept.what+" "+stack, stack+"_x")

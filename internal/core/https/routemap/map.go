@@ -32,6 +32,8 @@ type Map struct {
 	table        routes.Table
 	services     records[*skepv1.RoutedService]          // by service ID
 	certificates records[*skepv1.RouterCertificate]      // by name
+	pages        records[*skepv1.MaintenancePage]        // by stack
+	maintenance  map[string]*skepv1.StackMaintenance     // by stack, without their pages
 	challenged   map[string]bool                         // the hosts with a pending HTTP-01 challenge
 	backends     map[string][]routes.Backend             // by service ID
 	routers      map[string]*skepv1.RouterSettings       // by node ID, for the nodes that run a router
@@ -48,7 +50,13 @@ type Changes struct {
 
 // New builds a Map from the stored state.
 func New(s *store.Snapshot) (*Map, Changes) {
-	m := &Map{challenged: map[string]bool{}, backends: map[string][]routes.Backend{}, routed: map[string]map[string]*skepv1.TaskPorts{}}
+	m := &Map{
+		maintenance: map[string]*skepv1.StackMaintenance{}, challenged: map[string]bool{}, backends: map[string][]routes.Backend{},
+		routed: map[string]map[string]*skepv1.TaskPorts{},
+	}
+	for r := range s.Below(model.MaintenanceKind) {
+		m.putMaintenance(s, r)
+	}
 	return m, m.update(s, m.table.Reset(s), true)
 }
 
@@ -77,6 +85,9 @@ func (m *Map) Apply(s *store.Snapshot, events []model.Event) Changes {
 		case *api.Resource:
 			if o.GetKind() == model.HTTPSCertificateKind {
 				affected.Hosts = append(affected.Hosts, certs.HostOf(o))
+			}
+			if o.GetKind() == model.MaintenanceKind {
+				affected.Services = append(affected.Services, m.putMaintenance(s, o)...)
 			}
 			routers = routers || routes.ChangesSettings(e) || o.GetKind() == model.HTTPSAccountKind
 		}
@@ -186,7 +197,7 @@ func (m *Map) putService(s *store.Snapshot, id string, c *Changes) {
 		return
 	}
 	site, m.backends[id] = routes.Backends(s, site)
-	m.services.put(id, record(site, m.backends[id]))
+	m.services.put(id, m.withMaintenance(record(site, m.backends[id]), site.Stack))
 	for _, r := range site.Routes {
 		if r.GetPort() != 0 {
 			c.Ports[id] = append(c.Ports[id], r.GetPort())
@@ -280,7 +291,7 @@ func (m *Map) RoutingNodes() iter.Seq[string] { return maps.Keys(m.routers) }
 // Unserved reports whether a service has routes, but no task that takes their requests.
 func (m *Map) Unserved(serviceID string) bool {
 	r := m.services.byKey[serviceID]
-	return r != nil && len(r.GetTasks()) == 0
+	return r != nil && len(r.GetTasks())+len(r.GetMaintenance().GetTasks()) == 0
 }
 
 // Sent tracks the records sent to one node. The zero value means that nothing was sent.
@@ -289,6 +300,7 @@ type Sent struct {
 	settings     *skepv1.RouterSettings
 	services     sentRecords[*skepv1.RoutedService]
 	certificates sentRecords[*skepv1.RouterCertificate]
+	pages        sentRecords[*skepv1.MaintenancePage]
 	routed       map[string]*skepv1.TaskPorts
 }
 
@@ -309,6 +321,7 @@ func (m *Map) Append(u *skepv1.NetworkUpdate, nodeID string, sent *Sent) {
 		}
 		r.Services, r.RemovedServices = m.services.since(&sent.services)
 		r.Certificates, r.RemovedCertificates = m.certificates.since(&sent.certificates)
+		r.Pages, r.RemovedPages = m.pages.since(&sent.pages)
 	}
 	if proto.Size(r) > 0 {
 		u.Router = r

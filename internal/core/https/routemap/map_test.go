@@ -133,6 +133,7 @@ type received struct {
 	services     map[string]*skepv1.RoutedService
 	routed       map[string]*skepv1.TaskPorts
 	certificates map[string]*skepv1.RouterCertificate
+	pages        map[string]*skepv1.MaintenancePage
 }
 
 func (r *received) update(m *routemap.Map, nodeID string) {
@@ -143,6 +144,7 @@ func (r *received) update(m *routemap.Map, nodeID string) {
 	}
 	if u.GetRouter().GetComplete() {
 		r.settings, r.services, r.certificates = nil, map[string]*skepv1.RoutedService{}, map[string]*skepv1.RouterCertificate{}
+		r.pages = map[string]*skepv1.MaintenancePage{}
 	}
 	r.settings = cmp.Or(u.GetRouter().GetSettings(), r.settings)
 	for _, s := range u.GetRouter().GetServices() {
@@ -157,11 +159,17 @@ func (r *received) update(m *routemap.Map, nodeID string) {
 	for _, name := range u.GetRouter().GetRemovedCertificates() {
 		delete(r.certificates, name)
 	}
+	for _, p := range u.GetRouter().GetPages() {
+		r.pages[p.GetStack()] = p
+	}
+	for _, stack := range u.GetRouter().GetRemovedPages() {
+		delete(r.pages, stack)
+	}
 }
 
 func (r *received) equal(o *received) bool {
 	return equal(r.settings, o.settings) && maps.EqualFunc(r.services, o.services, equal) && maps.EqualFunc(r.routed, o.routed, equal) &&
-		maps.EqualFunc(r.certificates, o.certificates, equal)
+		maps.EqualFunc(r.certificates, o.certificates, equal) && maps.EqualFunc(r.pages, o.pages, equal)
 }
 
 func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }

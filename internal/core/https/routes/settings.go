@@ -2,6 +2,7 @@ package routes
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -29,4 +30,12 @@ func Routing(settings *skepv1.HTTPSSettings) func(*api.Node) bool {
 // OnErrors returns the value of OnErrorsLabel that applies to a service.
 func OnErrors(settings *skepv1.HTTPSSettings, service *api.Service) string {
 	return cmp.Or(strings.TrimSpace(service.GetSpec().GetAnnotations().GetLabels()[OnErrorsLabel]), settings.GetOnErrors(), FailOnErrors)
+}
+
+// URL returns the URL at which clients reach a route.
+func URL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
+	if port := cmp.Or(settings.GetPublicPort(), settings.GetHttpsPort()); port != 443 {
+		return fmt.Sprintf("https://%s:%d%s", r.GetHost(), port, r.GetPath())
+	}
+	return "https://" + Address(r)
 }

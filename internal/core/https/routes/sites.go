@@ -22,6 +22,8 @@ type Site struct {
 	Service *api.Service
 	// Tenant owns the service, as teams.Owners.Tenant returns it.
 	Tenant string
+	// Stack is the key of the stack that has the site's hosts; empty if the service is in none.
+	Stack string
 	// Spec has only the routes and redirects that are served.
 	Spec
 	// Passwords are the users of Spec.Users. They are nil if the secret is missing or invalid, which admits no client.
@@ -206,7 +208,7 @@ func (e evaluation) site(service *api.Service) Site {
 	if err != nil {
 		return Site{Service: service, Faults: []Fault{{Err: err}}}
 	}
-	site := Site{Service: service, Tenant: e.owners.Tenant(a.GetName()), Spec: spec}
+	site := Site{Service: service, Tenant: e.owners.Tenant(a.GetName()), Stack: stackname.Key(e.owners.StackOf(a)), Spec: spec}
 	e.readSecrets(&site)
 	refused := func(host, path string, redirect bool) bool {
 		err := cmp.Or(checkGrant(e.owners, a.GetName(), host), checkReserved(e.uiHost, host), e.conflict(&site, host, path, redirect))
@@ -249,17 +251,13 @@ func (e evaluation) readSecrets(site *Site) {
 	}
 }
 
-func (e evaluation) stackOf(site *Site) string {
-	return stackname.Key(e.owners.StackOf(site.Service.GetSpec().GetAnnotations()))
-}
-
 // conflict returns why a site cannot have a route or a redirect beside those that were handed out, or nil.
 func (e evaluation) conflict(site *Site, host, path string, redirect bool) error {
 	use := e.hosts[host]
 	switch {
 	case use == nil:
 		return nil
-	case use.stack != e.stackOf(site):
+	case use.stack != site.Stack:
 		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another name, or remove the route there first. "+
 			"If that is this project under its former name, deploy with --name STACK, which has its data", host)
 	case use.paths[path] != "":
@@ -278,7 +276,7 @@ func (e evaluation) conflict(site *Site, host, path string, redirect bool) error
 func (e evaluation) take(site *Site, host, path string, redirect bool) {
 	use := e.hosts[host]
 	if use == nil {
-		use = &hostUse{stack: e.stackOf(site), paths: map[string]string{}, redirect: redirect}
+		use = &hostUse{stack: site.Stack, paths: map[string]string{}, redirect: redirect}
 		e.hosts[host] = use
 	}
 	use.paths[path], use.certificate = site.Name(), cmp.Or(use.certificate, site.CertificateSecret)

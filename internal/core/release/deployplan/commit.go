@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/https/maintenance"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
@@ -135,6 +136,9 @@ func (p *Plan) storeSummaries(tx *store.Tx, random io.Reader) error {
 func (p *Plan) endSummary(tx *store.Tx, random io.Reader, summary *skepv1.DeploymentSummary) error {
 	mask := p.mask(tx.Snapshot())
 	var warnings []string
+	if m := maintenance.Of(tx.Snapshot(), p.stack); m != nil {
+		warnings = append(warnings, maintenance.Describe(m))
+	}
 	for _, text := range deployments.Warnings(p.run) {
 		warnings = append(warnings, mask.Text(text))
 	}

@@ -105,7 +105,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []source {
 	return []source{
-		deploymentNotes, volumeFindingNotes, bindNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
+		maintenanceNotes, deploymentNotes, volumeFindingNotes, bindNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		setupNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes, leftServiceNotes,
 		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes,

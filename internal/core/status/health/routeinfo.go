@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/https/certs"
+	"github.com/skep-dev/skep/internal/core/https/maintenance"
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
@@ -35,7 +36,9 @@ func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
 
 // RoutesOfStack is Routes for the services of a stack, without the grants and the web UI.
 func RoutesOfStack(in Input, stack string, now time.Time) *skepv1.ListRoutesResponse {
-	return describeSites(in, routes.SitesOf(in.State, slices.Collect(in.State.ServicesOfStack(stack))...), now)
+	resp := describeSites(in, routes.SitesOf(in.State, slices.Collect(in.State.ServicesOfStack(stack))...), now)
+	resp.Maintenance = maintenance.Of(in.State, stack)
+	return resp
 }
 
 func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRoutesResponse {
@@ -76,7 +79,7 @@ func (e *evaluation) redirectInfo(site routes.Site, host string, claims []routes
 func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []routes.ServedHost) *skepv1.RouteInfo {
 	info := &skepv1.RouteInfo{
 		Host: r.GetHost(), Path: r.GetPath(), Service: site.Name(), Desired: e.service(site.Service).GetDesired(),
-		Ports: []uint32{r.GetPort()}, Certificate: e.certificateOf(r.GetHost(), claims),
+		Ports: []uint32{r.GetPort()}, Certificate: e.certificateOf(r.GetHost(), claims), Maintenance: maintenance.IsOn(e.State, site.Stack),
 	}
 	info.Failing = len(e.failingNotes(site.Service, routes.Address(r))) > 0
 	closed := map[string]bool{}
@@ -118,7 +121,7 @@ func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRou
 		if f := e.authFault(site); f.text != "" {
 			failing = append(failing, f.text)
 		}
-		resp.Notes = slices.Concat(faultTexts(settings, site), failing, e.backendNotes(site, resp.GetRoute()))
+		resp.Notes = slices.Concat(e.siteMaintenanceNotes(site), faultTexts(settings, site), failing, e.backendNotes(site, resp.GetRoute()))
 	}
 	e.explainRouters(resp, settings, site)
 	resp.Notes = append(resp.Notes, resp.GetRoute().GetCertificate().GetNotes()...)

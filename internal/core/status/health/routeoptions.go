@@ -34,7 +34,7 @@ func (e *evaluation) authFault(site routes.Site) authFault {
 	since, advice := timeOf(server.Service.GetMeta().GetUpdatedAt()), "an admin can see the cause with `skep status`"
 	if e.State.Sees(server.Service) {
 		since = cmp.Or(timeOf(e.service(server.Service).GetShortSince()), since)
-		advice = "see `skep explain " + routeURL(routes.Settings().Get(e.State), route) + "`"
+		advice = "see `skep explain " + routes.URL(routes.Settings().Get(e.State), route) + "`"
 	}
 	_, backends := routes.Backends(e.State.Whole(), server)
 	ready := slices.ContainsFunc(backends, func(b routes.Backend) bool { return b.Ready })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/https/maintenance"
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -32,14 +33,16 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		if len(site.Routes) == 0 || !settings.GetEnabled() {
 			continue
 		}
-		commands[name] = "skep explain " + routeURL(settings, site.Routes[0])
+		commands[name] = "skep explain " + routes.URL(settings, site.Routes[0])
 		v := e.service(site.Service)
-		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && e.lasted(since, Grace) {
-			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
+		inMaintenance := maintenance.IsOn(e.State, site.Stack) // its visitors then need neither a task nor a sign-in
+		lacksTask := v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && !inMaintenance
+		if since := cmp.Or(timeOf(v.GetShortSince()), changed); lacksTask && e.lasted(since, Grace) {
+			empty.Add(routes.URL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
 			lostNode[name] = v.down.GetId()
 		}
 		switch f := e.authFault(site); {
-		case f.text == "" || !e.lasted(f.since, Grace):
+		case f.text == "" || inMaintenance || !e.lasted(f.since, Grace):
 		case f.missing:
 			noServer.Add(f.text, name, time.Time{}) // the state does not record when the server was removed
 		default:
@@ -112,7 +115,7 @@ func (e *evaluation) failingRoutes(service *api.Service) []*skepv1.FailingRoute 
 
 func (e *evaluation) failingText(f *skepv1.FailingRoute) string {
 	host, _, _ := strings.Cut(f.GetRoute(), "/")
-	url := routeURL(routes.Settings().Get(e.State), &skepv1.Route{Host: host, Path: f.GetRoute()[len(host):]})
+	url := routes.URL(routes.Settings().Get(e.State), &skepv1.Route{Host: host, Path: f.GetRoute()[len(host):]})
 	return fmt.Sprintf("%s mostly fails: %d of its last %d responses had a status 5xx", url, f.GetFailures(), f.GetResponses())
 }
 
@@ -143,14 +146,6 @@ func noTaskText(v *service) string {
 		return "the service " + v.counts()
 	}
 	return "the service is not meant to run any. Scale it up, or remove the label " + routes.Label
-}
-
-// routeURL returns the URL at which clients reach a route.
-func routeURL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
-	if port := cmp.Or(settings.GetPublicPort(), settings.GetHttpsPort()); port != 443 {
-		return fmt.Sprintf("https://%s:%d%s", r.GetHost(), port, r.GetPath())
-	}
-	return "https://" + routes.Address(r)
 }
 
 // routerProblems reports routing nodes that are ready but do not serve all sites, and the lack of any routing node.

@@ -1,5 +1,5 @@
-// Package httpscmd implements `skep https`: the commands for the built-in router, its routes and its certificates.
-// It has no state; every command sends requests to a manager.
+// Package httpscmd implements `skep https` and `skep maintenance`: the commands for the built-in router, its routes and
+// its certificates. It has no state; every command sends requests to a manager.
 package httpscmd
 
 import (

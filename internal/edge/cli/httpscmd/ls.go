@@ -37,9 +37,12 @@ func printRoutes(a *cmdutil.App, r *skepv1.ListRoutesResponse) error {
 	var rows [][]string
 	for _, route := range r.GetRoutes() {
 		target, ready := cmdutil.RouteTarget(route), fmt.Sprintf("%d/%d", route.GetReady(), route.GetDesired())
-		if route.GetRedirect() != "" {
+		switch {
+		case route.GetRedirect() != "":
 			ready = "-"
-		} else if route.GetFailing() {
+		case route.GetMaintenance():
+			ready += " (maintenance)"
+		case route.GetFailing():
 			ready += " (failing)"
 		}
 		c, expires := route.GetCertificate(), "-"

@@ -166,7 +166,7 @@ func (r *deployRun) apply(ctx context.Context) error {
 		return r.dep.ExplainMixed(ctx, err)
 	}
 	if !r.a.JSON {
-		printRoutes(r.a, deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack))
+		printRoutes(r.a, r.stack.Name, deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack))
 	}
 	return nil
 }

@@ -17,17 +17,20 @@ type Config struct {
 	// Services are keyed by ID, Certificates by the host of a route or redirect. Their values are immutable.
 	Services     map[string]*Service
 	Certificates map[string]*Certificate
+	// Pages are those of the stacks in maintenance that have their own, by stack.
+	Pages map[string]*Page
 }
 
 // Update changes a Config.
 type Update struct {
-	// Complete removes all services and certificates that the update omits.
+	// Complete removes all services, certificates and pages that the update omits.
 	Complete bool `json:",omitempty"`
 	// Settings is nil if they are unchanged.
 	Settings *Settings `json:",omitempty"`
-	// In Services and Certificates, a nil value removes the entry.
+	// In Services, Certificates and Pages, a nil value removes the entry.
 	Services     map[string]*Service     `json:",omitempty"`
 	Certificates map[string]*Certificate `json:",omitempty"`
+	Pages        map[string]*Page        `json:",omitempty"`
 }
 
 // Settings apply to all services.
@@ -114,6 +117,25 @@ type Service struct {
 	RateLimit        *RateLimit `json:",omitempty"`
 	// DownloadPause is how long a client may pause a download; zero for a minute.
 	DownloadPause time.Duration `json:",omitempty"`
+	// Maintenance replaces Tasks and OnDemand, which are then unset, so that a router before 1.3.0 serves no request.
+	Maintenance *Maintenance `json:",omitempty"`
+}
+
+// Maintenance makes the router respond with a page in place of a service.
+type Maintenance struct {
+	// Stack is the key of its page in Config.Pages. Without such a page, the router has a default.
+	Stack string
+	// Allow lists the clients that still reach the tasks.
+	Allow []netip.Prefix `json:",omitempty"`
+	// Tasks and OnDemand are as in Service.
+	Tasks    []Task `json:",omitempty"`
+	OnDemand bool   `json:",omitempty"`
+}
+
+// Page is the body of a response, and its Content-Type.
+type Page struct {
+	Content []byte
+	Type    string
 }
 
 // ForwardAuth lets another route decide whether a request is admitted.
@@ -160,14 +182,15 @@ type Certificate struct{ Chain, Key []byte }
 
 // Merge applies an update to c.
 func (c *Config) Merge(u Update) {
-	if u.Complete || c.Services == nil || c.Certificates == nil {
-		c.Services, c.Certificates = map[string]*Service{}, map[string]*Certificate{}
+	if u.Complete || c.Services == nil || c.Certificates == nil || c.Pages == nil {
+		c.Services, c.Certificates, c.Pages = map[string]*Service{}, map[string]*Certificate{}, map[string]*Page{}
 	}
 	if u.Settings != nil {
 		c.Settings = *u.Settings
 	}
 	merge(c.Services, u.Services)
 	merge(c.Certificates, u.Certificates)
+	merge(c.Pages, u.Pages)
 }
 
 func merge[V any](into, changes map[string]*V) {
@@ -182,7 +205,10 @@ func merge[V any](into, changes map[string]*V) {
 
 // Snapshot returns the update that turns any Config into c. Later changes of c do not affect it.
 func (c *Config) Snapshot() Update {
-	return Update{Complete: true, Settings: new(c.Settings), Services: maps.Clone(c.Services), Certificates: maps.Clone(c.Certificates)}
+	return Update{
+		Complete: true, Settings: new(c.Settings), Services: maps.Clone(c.Services), Certificates: maps.Clone(c.Certificates),
+		Pages: maps.Clone(c.Pages),
+	}
 }
 
 func contains(ranges []netip.Prefix, addr netip.Addr) bool {

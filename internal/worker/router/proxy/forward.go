@@ -35,6 +35,10 @@ func (x *exchange) forward(rest string) {
 	if x.status = x.statusOf(failed); x.status == statusClientGone {
 		panic(http.ErrAbortHandler)
 	}
+	if errors.Is(failed, errMaintenance) {
+		x.respondWithPage()
+		return
+	}
 	x.refuse(x.status, failed.Error())
 }
 

@@ -5,14 +5,18 @@ import (
 	"slices"
 )
 
-// admit applies the client's limit and the route's guards. rest is the path after the route's prefix. If it returns
-// false, it has responded.
+// admit applies the client's limit, the route's guards and its maintenance. rest is the path after the route's prefix.
+// If it returns false, it has responded.
 func (x *exchange) admit(clientRequests int64, rest string) bool {
 	if !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests) {
 		x.refuse(http.StatusTooManyRequests, "the client has too many requests in flight")
 		return false
 	}
 	if !x.checkAddress(rest) {
+		return false
+	}
+	if x.getsPage(x.route.service) {
+		x.respondWithPage()
 		return false
 	}
 	if x.route.buckets != nil && x.below(x.route.ratePaths, rest) && !x.withinRate() {

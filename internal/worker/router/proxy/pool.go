@@ -1,9 +1,10 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
+	"net"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,7 @@ type pool struct {
 	held      atomic.Int64
 	passwords *passwords
 	recorder  recorder
+	tunnels   tunnels
 
 	// The last arguments of configure, guarded by the mutex of the Proxy.
 	service  *Service
@@ -45,6 +47,7 @@ type members struct {
 
 func newPool(p *Proxy) *pool {
 	created := &pool{proxy: p, passwords: newPasswords(), recorder: recorder{responses: responses{}}}
+	created.tunnels.clients = map[net.Conn]netip.Addr{}
 	created.members.Store(&members{replaced: make(chan struct{})})
 	return created
 }
@@ -63,7 +66,8 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 	next := &members{service: s, replaced: make(chan struct{})}
 	if s != nil {
 		byWeight := map[uint32][]*task{}
-		for _, ready := range s.Tasks {
+		tasks, onDemand := s.backends()
+		for _, ready := range tasks {
 			if !slices.Contains(networks, ready.Network) {
 				continue
 			}
@@ -77,7 +81,7 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 			delete(unused, spec)
 			next.tasks, byWeight[weight] = append(next.tasks, t), append(byWeight[weight], t)
 		}
-		next.shares, next.onDemand = newShares(byWeight), s.OnDemand
+		next.shares, next.onDemand = newShares(byWeight), onDemand
 		if s.Sticky {
 			next.sessions = bySession(next.tasks)
 		}
@@ -85,6 +89,7 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 	}
 	p.members.Store(next)
 	close(old.replaced)
+	p.tunnels.configure(s)
 	for _, t := range unused {
 		t.remove()
 		removed = append(removed, t)
@@ -101,12 +106,17 @@ func (p *pool) enter() error {
 }
 
 // acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
-// task at all, it waits for one. It prefers the task of a sticky session. It also returns the task's configuration.
-func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*task, *Service, error) {
+// task at all, it waits for one. It prefers the task of a sticky session. It also returns the service's
+// configuration, with a task and with errMaintenance.
+func (p *pool) acquire(x *exchange, tried []*task) (*task, *Service, error) {
+	session := x.session()
 	for {
 		m := p.members.Load()
+		if x.getsPage(m.service) {
+			return nil, m.service, errMaintenance
+		}
 		if len(m.tasks) == 0 {
-			if err := p.hold(ctx); err != nil {
+			if err := p.hold(x); err != nil {
 				return nil, nil, err
 			}
 			continue
@@ -141,8 +151,9 @@ func (p *pool) awaited() bool {
 	return m.onDemand && len(m.tasks) == 0 && p.held.Load() > 0
 }
 
-// hold waits until the service has a ready task.
-func (p *pool) hold(ctx context.Context) error {
+// hold waits until the service has a ready task, or is in maintenance for the request.
+func (p *pool) hold(x *exchange) error {
+	ctx := x.r.Context()
 	defer p.held.Add(-1)
 	if p.held.Add(1) > int64(p.proxy.opts.Limits.Held) {
 		return errTooManyHeld
@@ -156,7 +167,7 @@ func (p *pool) hold(ctx context.Context) error {
 	defer late.Stop()
 	for {
 		m := p.members.Load()
-		if len(m.tasks) > 0 {
+		if len(m.tasks) > 0 || x.getsPage(m.service) {
 			return nil
 		}
 		select {

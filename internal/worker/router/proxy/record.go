@@ -9,7 +9,8 @@ import (
 // maxFieldBytes is the length at which a text in the access log is cut.
 const maxFieldBytes = 1024
 
-// Activity describes the requests to one service that ended in some period.
+// Activity describes the requests to one service that ended in some period. Only its log has those that got the
+// maintenance page, because they are no failures.
 type Activity struct {
 	// Name is the service's name.
 	Name string
@@ -69,9 +70,11 @@ func (x *exchange) record() {
 		r.activity = &Activity{Name: x.route.service.Name, Log: make([]byte, 0, r.logBytes)}
 	}
 	a := r.activity
-	a.Responses[min(max(x.status/100, 1), len(a.Responses))-1]++
-	a.Durations[bucket]++
-	a.Elapsed += elapsed
+	if !x.gotPage {
+		a.Responses[min(max(x.status/100, 1), len(a.Responses))-1]++
+		a.Durations[bucket]++
+		a.Elapsed += elapsed
+	}
 	if len(a.Log) < maxLogBytes {
 		a.Log = append(a.Log, entry...)
 	} else {

@@ -21,7 +21,11 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 	var failed, silent []*task
 	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
 	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
-		t, current, err := x.route.pool.acquire(x.r.Context(), x.session(), slices.Concat(failed, silent))
+		t, current, err := x.route.pool.acquire(x, slices.Concat(failed, silent))
+		if errors.Is(err, errMaintenance) {
+			_, moved := x.followRoute(current) // the host may be another stack's by now
+			return cmp.Or(moved, err)
+		}
 		if errors.Is(err, errAllTried) && len(silent) > 0 {
 			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
 			continue

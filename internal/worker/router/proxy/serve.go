@@ -54,6 +54,7 @@ type exchange struct {
 	sent    int64
 	task    *task // the last one that was tried, or nil
 	failure string
+	gotPage bool // the response was the maintenance page
 }
 
 func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {

@@ -20,7 +20,8 @@ type table struct {
 	sites        map[string]*site // by host
 	wildcards    map[string]*site // by the domain after "*."
 	certificates map[string]*keyPair
-	challenged   map[string]bool // the hosts of Challenges
+	pages        map[string]*Page // by stack
+	challenged   map[string]bool  // the hosts of Challenges
 	faults       []string
 	// sessionCookies are the SessionCookies of all authentication servers, by tenant.
 	sessionCookies map[string][]string
@@ -82,7 +83,7 @@ func newTable(c *Config, pools map[string]*pool, previous *table) *table {
 			t.certificates[name] = pair
 		}
 	}
-	t.challenged = map[string]bool{}
+	t.pages, t.challenged = maps.Clone(c.Pages), map[string]bool{}
 	for key := range t.Challenges {
 		host, _, _ := strings.Cut(key, "/")
 		t.challenged[host] = true

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -75,7 +76,7 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 	head.WriteString("\r\n")
 	head.Write(buffered(fromBackend))
 	x.status, joined = http.StatusSwitchingProtocols, true
-	tunnel := newTunnel(x.route.pool)
+	tunnel := newTunnel(x.route.pool, backend, x.client)
 	go tunnel.copy(client, backend, head.Bytes())
 	go tunnel.copy(backend, client, buffered(fromClient.Reader))
 	return nil
@@ -133,17 +134,19 @@ func buffered(r *bufio.Reader) []byte {
 
 // tunnel is an upgraded connection. Only TCP keep-alives limit its silence.
 type tunnel struct {
-	pool  *pool
-	ended atomic.Bool
+	pool    *pool
+	backend net.Conn
+	ended   atomic.Bool
 	// halfClosed is set when one direction has ended. The other then has to make progress.
 	halfClosed atomic.Bool
 }
 
 // newTunnel returns a tunnel that counts as a request in flight to a service until it ends.
-func newTunnel(p *pool) *tunnel {
+func newTunnel(p *pool, backend net.Conn, client netip.Addr) *tunnel {
 	p.upgraded.Add(1)
 	p.requests.add(1)
-	return &tunnel{pool: p}
+	p.tunnels.add(backend, client)
+	return &tunnel{pool: p, backend: backend}
 }
 
 // copy writes first and then relays one direction. It closes both connections if it fails or is the second to end.
@@ -162,6 +165,7 @@ func (t *tunnel) copy(to, from net.Conn, first []byte) {
 	if _, _ = to.Close(), from.Close(); !t.ended.Swap(true) {
 		t.pool.requests.add(-1)
 		t.pool.upgraded.Add(-1)
+		t.pool.tunnels.remove(t.backend)
 	}
 }
 
