@@ -84,8 +84,11 @@ func TestPushOverSSH(t *testing.T) {
 
 	f.Want(t, "skep git pause shop; skep status", "is paused")
 	f.WantFailure(t, "skep git sync shop", "skep git resume shop")
-	f.Want(t, "skep git resume shop; skep rm shop; skep git ls", "the next commit deploys it again", "has been removed")
-	f.Want(t, "skep git rm shop; skep git ls; skep env rm shop --all; skep env ls", "no stack follows", "no variables")
+	f.Want(t, "skep git resume shop; skep rm shop; skep git ls; skep status", "stays, and is paused", "has been removed", "because it was removed")
+	fifth := f.Push(t, "After the removal", "page.txt", "d")
+	f.WantFailure(t, "skep git sync shop", "skep git resume shop")
+	f.Want(t, "skep git resume shop; skep git sync shop; "+readShop, fifth, "hi 3d")
+	f.Want(t, "skep rm shop --purge --yes; skep git ls; skep env ls", "no stack follows", "no variables")
 	if out := f.Sh(t, "skep ls"); strings.Contains(out, "skep-git") {
 		t.Error("the job remains")
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/servicedefaults"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
+	"github.com/skep-dev/skep/internal/control/features/stacks"
 	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/features/tokens"
@@ -90,6 +91,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterImportedProjectsServer(s, projects.New(state, rand.Reader))
 	skepv1.RegisterRegistriesServer(s, registries.New(state, rand.Reader))
 	skepv1.RegisterSecretsServer(s, releases.NewRotation(state, rand.Reader))
+	skepv1.RegisterStacksServer(s, stacks.New(state, nodes.Call))
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))
 	skepv1.RegisterTokensServer(s, tokens.New(state))
 	skepv1.RegisterTrustServer(s, signatures.New(state, rand.Reader))

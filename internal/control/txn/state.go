@@ -74,6 +74,10 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 		return err
 	}
 	person := wire.PrincipalOf(ctx)
+	isByHand := person.GetDeployment() == "" && !admission.IsRestoring(ctx)
+	if err := guardRemovedStacks(tx, author, isByHand); err != nil {
+		return err
+	}
 	deployment, err := deployments.Record(tx, rand.Reader, deployments.Write{
 		Who: author, Automatic: person == nil || author == autoupdate.Author, Deployment: person.GetDeployment(),
 		Rollback: admission.IsRestoring(ctx),

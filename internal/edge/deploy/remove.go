@@ -11,7 +11,9 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/clustervol"
 )
@@ -21,6 +23,8 @@ type Object struct {
 	Kind, Name, ID string
 	// IsRotated marks a rotated secret and its former values. They outlive the stack, whose data may need them.
 	IsRotated bool
+	// CurrentName is set for a secret: its own name or, for a former value, that of the secret that had it.
+	CurrentName string
 }
 
 // ObjectsOf returns the objects of a stack, in the order in which they can be removed.
@@ -50,7 +54,7 @@ func ObjectsOf(ctx context.Context, d *client.Client, stack string) (objects []O
 	}
 	for _, s := range secrets.Items {
 		current := cmp.Or(s.Spec.Labels[secretspec.FormerSecretLabel], s.Spec.Name)
-		objects = append(objects, Object{Kind: "secret", Name: s.Spec.Name, ID: s.ID, IsRotated: rotated[current]})
+		objects = append(objects, Object{Kind: "secret", Name: s.Spec.Name, ID: s.ID, IsRotated: rotated[current], CurrentName: current})
 	}
 	for _, c := range configs.Items {
 		objects = append(objects, Object{Kind: "config", Name: c.Spec.Name, ID: c.ID})
@@ -106,4 +110,42 @@ func (o Object) remove(ctx context.Context, d *client.Client) (err error) {
 		_, err = d.NetworkRemove(ctx, o.ID, client.NetworkRemoveOptions{})
 	}
 	return err
+}
+
+// DescribeKept says what stays of a stack's contents, apart from its data, when it is removed without being purged.
+func DescribeKept(stack string, contents *skepv1.StackContents) (lines []string) {
+	if names := contents.GetVariables(); len(names) > 0 {
+		lines = append(lines, "its variables stay: "+phrase.Few(names))
+	}
+	if contents.GetInMaintenance() {
+		lines = append(lines, "its maintenance page stays on for the next deployment")
+	}
+	if contents.GetHasGitConnection() {
+		lines = append(lines, DescribeKeptGit(stack))
+	}
+	return lines
+}
+
+// DescribeKeptGit says what becomes of the git connection of a removed stack.
+func DescribeKeptGit(stack string) string {
+	return fmt.Sprintf("its git connection stays, and is paused: `skep git resume %s` deploys it again, and `skep git rm %[1]s` deletes it", stack)
+}
+
+// ForPurge divides the objects of a stack into those that a purge removes, rotated secrets included, and those that
+// stay because their IDs are in usedElsewhere. The former values of such a secret stay too.
+func ForPurge(objects []Object, usedElsewhere []string) (removed, kept []Object) {
+	isUsed := map[string]bool{} // by the name of the current version
+	key := func(o Object) string { return o.Kind + "/" + cmp.Or(o.CurrentName, o.Name) }
+	for _, o := range objects {
+		isUsed[key(o)] = isUsed[key(o)] || slices.Contains(usedElsewhere, o.ID)
+	}
+	for _, o := range objects {
+		o.IsRotated = false
+		if isUsed[key(o)] {
+			kept = append(kept, o)
+		} else {
+			removed = append(removed, o)
+		}
+	}
+	return removed, kept
 }

@@ -61,6 +61,7 @@ func (a *API) Sections() []Section {
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints(), a.volumeFileEndpoints())},
 		{"Imports from Docker Engine", a.importEndpoints()},
 		{"Project files", a.projectVolumeEndpoints()},
+		{"Removing stacks", a.stackContentsEndpoints()},
 		{"Imported projects", a.importedProjectEndpoints()},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},

@@ -44,7 +44,7 @@ func WrittenKinds() map[string]string {
 	add(model.JobKind, "POST services/{id}/runs services/{id}/runs/cancel")
 	add(model.StackKind, "POST stacks/{name}/return")
 	add(model.DeploymentKind, "DELETE stacks/{name}/deployment")
-	add(model.VariablesKind, "POST variables/{name}")
+	add(model.VariablesKind, "POST variables/{name}", "DELETE stacks/{name}/contents")
 	add(model.GitKind, putGit, "POST git/{name}/control git/{name}/rotate", "DELETE git/{name}")
 	add(model.MaintenanceKind, "POST stacks/{name}/maintenance")
 	add(model.LimitKind, "POST limits", "DELETE limits/{name}")

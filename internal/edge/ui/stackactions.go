@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
@@ -125,6 +126,10 @@ func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, er
 	}
 	slices.Sort(ids)
 	p.Lines, p.Seen = append(p.Lines, planfmt.Line{Text: "volumes are kept, with their data"}), fmt.Sprint(ids)
+	contents, _ := c.skep.GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: name}) // it only adds lines
+	for _, text := range deploy.DescribeKept(name, contents) {
+		p.Lines = append(p.Lines, planfmt.Line{Text: text})
+	}
 	p.Warning = "All tasks of " + name + " stop. Their logs are no longer available under that name, " +
 		"and the removed secrets cannot be recovered."
 	if confirmation == name {

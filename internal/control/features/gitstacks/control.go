@@ -67,8 +67,11 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 			r.Sync++
 		}
 		return nil
-	case action == skepv1.ControlGitRequest_PAUSE, action == skepv1.ControlGitRequest_RESUME:
-		r.Paused = action == skepv1.ControlGitRequest_PAUSE
+	case action == skepv1.ControlGitRequest_PAUSE:
+		r.Paused = true
+		return nil
+	case action == skepv1.ControlGitRequest_RESUME:
+		gitsource.Resume(r)
 		return nil
 	case r.GetPaused():
 		return model.Errorf(model.Precondition, "stack %s is paused: run `skep git resume %[1]s` first", req.GetStack())

@@ -147,7 +147,7 @@ func deployedText(s *store.Snapshot, r *skepv1.GitRecord, now running) string {
 	isApplyNewest := len(summaries) > 0 && summaries[0].GetId() == status.GetApply().GetSummaryId()
 	switch current := CurrentMessage(s, stack); {
 	case !hasServices(s, stack):
-		return "the stack has been removed, until the next commit or `skep git sync --force " + stack + "`"
+		return "the stack has been removed"
 	case isApplyNewest && status.GetApply().GetError() != "":
 		return "applying the variables failed: " + Cause(status.GetApply().GetError())
 	case now.commit.GetId() != status.GetDeployed().GetId():

@@ -74,15 +74,16 @@ func (rs *recordSet) checkDeletable(u namedCopy) error {
 
 // mayMount reports whether the spec of a service mounts a volume, in one of its replicas and on some node.
 func (rs *recordSet) mayMount(service *api.Service, name string) bool {
-	for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
-		if m.GetType() != api.Mount_VOLUME {
-			continue
-		}
-		if m.GetSource() == name || strings.Contains(m.GetSource(), "{{") && rs.expandsTo(service, m.GetSource(), name) {
-			return true
-		}
+	all := service.GetSpec().GetTask().GetContainer().GetMounts()
+	return slices.ContainsFunc(all, func(m *api.Mount) bool { return rs.mounts(service, m, name) })
+}
+
+// mounts is mayMount for one mount of the service.
+func (rs *recordSet) mounts(service *api.Service, m *api.Mount, name string) bool {
+	if m.GetType() != api.Mount_VOLUME {
+		return false
 	}
-	return false
+	return m.GetSource() == name || strings.Contains(m.GetSource(), "{{") && rs.expandsTo(service, m.GetSource(), name)
 }
 
 // expandsTo reports whether a template yields a name for one of the slots that a service has or would fill first.

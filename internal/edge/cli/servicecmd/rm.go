@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -19,27 +20,40 @@ import (
 )
 
 func rmCommand(a *cmdutil.App) *cobra.Command {
-	var detach, services bool
+	var detach, services, purge, yes, plan bool
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "rm STACK…",
 		Short: "Remove stacks or services",
 		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are gone.
-The stack's history is deleted, so skep rollback cannot undo this. Its variables and its rotated secrets are
-kept for the next deployment. So is its git connection: the next commit deploys it again, unless you run
-skep git rm.
+The stack's history is deleted, so skep rollback cannot undo this. If the stack follows a git branch, that
+is paused, so that no push brings it back.
 
-The command names the volumes and backups, which stay. skep volume rm deletes a volume. A standby copy goes
-with its service, but is deleted only while the volume's node has the data.
+The command names what stays for the next deployment: volumes, backups, variables and rotated secrets. A
+standby copy goes with its service, but is deleted only while the volume's node has the data.
+
+With --purge, it also deletes the stack's own volumes, its variables, its secrets and, for an admin, its
+git connection. It lists them, and asks first. It keeps backups, directories of the nodes, external volumes,
+and whatever another stack uses. It also works on a stack that was already removed, and can be repeated
+after an interruption.
 
 With --service, the arguments are services. The next deployment of a file that has one creates it again.`,
 		Example: `  skep rm shop
-  skep rm --service shop_db`,
+  skep rm --service shop_db
+
+  # Remove a preview with all its data
+  skep rm pr-12 --purge --yes`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if plan && !purge {
+				return errors.New("--plan shows what --purge would delete: give both")
+			}
 			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
+			}
+			if purge {
+				return purgeStacks(c.Context(), a, d, given, purgeOptions{yes: yes, plan: plan, timeout: timeout})
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
@@ -69,6 +83,11 @@ With --service, the arguments are services. The next deployment of a file that h
 	}
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks are gone")
 	c.Flags().BoolVar(&services, "service", false, "remove services instead of stacks")
+	c.Flags().BoolVar(&purge, "purge", false, "also delete the stack's own volumes, variables and secrets")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "with --purge, do not prompt for confirmation")
+	c.Flags().BoolVar(&plan, "plan", false, "with --purge, show what would be deleted, and change nothing")
+	c.MarkFlagsMutuallyExclusive("purge", "service")
+	c.MarkFlagsMutuallyExclusive("purge", "detach")
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "give up waiting after this time")
 	return c
 }
@@ -87,24 +106,30 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	if err != nil {
 		return r, err
 	}
+	// A removal must also work while the swarm cannot describe the rest, as during an upgrade.
+	contents, _ := skepclient.New(d).GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: stack})
 	if len(objects) == 0 {
-		return r, noStack(ctx, d, stack)
+		return r, noStack(ctx, d, stack, contents.GetHasRecords() || contents.GetHasGitConnection())
 	}
-	if _, err := skepclient.New(d).ListGit(ctx, stack); err == nil {
-		_, _ = fmt.Fprintf(a.Err, "warning: stack %s follows a git branch, so the next commit deploys it again: see `skep git rm`\n", stack)
-	}
-	var services []string
-	for _, o := range objects {
-		if o.Kind == "service" {
-			services = append(services, o.Name)
-		}
-	}
-	data := describeData(ctx, a, d, services...)
+	kept := describeData(ctx, a, d, servicesAmong(objects)...)
 	if err := deploy.Remove(ctx, d, stack, objects, a.Infof); err != nil {
 		return r, err
 	}
-	printEach(a, data)
+	kept = append(kept, deploy.DescribeKept(stack, contents)...)
+	printEach(a, kept)
+	if len(kept) > 0 {
+		a.Infof("`skep rm %s --purge` deletes its volumes, variables and secrets", stack)
+	}
 	return r, nil
+}
+
+func servicesAmong(objects []deploy.Object) (names []string) {
+	for _, o := range objects {
+		if o.Kind == "service" {
+			names = append(names, o.Name)
+		}
+	}
+	return names
 }
 
 func removeService(ctx context.Context, a *cmdutil.App, d *client.Client, name string) (removal, error) {
@@ -144,7 +169,10 @@ func printEach(a *cmdutil.App, lines []string) {
 }
 
 // noStack returns the error for an unknown stack, with a hint at what the name may refer to.
-func noStack(ctx context.Context, d *client.Client, stack string) error {
+func noStack(ctx context.Context, d *client.Client, stack string, hasRemains bool) error {
+	if hasRemains {
+		return fmt.Errorf("stack %s has no services: `skep rm %[1]s --purge` deletes what is left of it", stack)
+	}
 	if _, err := d.ServiceInspect(ctx, stack, client.ServiceInspectOptions{}); err == nil {
 		return fmt.Errorf("%s is a service, not a stack: remove it with `skep rm --service %s`", stack, stack)
 	}

@@ -1,0 +1,149 @@
+// Package stacks serves `skep rm`: it lists what outlives the services of a stack, and deletes the records among that.
+// The client deletes volumes and secrets through the calls that exist for them. There is no state here.
+package stacks
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/hostpaths"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/release/variables"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// Server implements skepv1.StacksServer.
+type Server struct {
+	skepv1.UnimplementedStacksServer
+
+	state replica.State
+	call  hostpaths.Caller
+}
+
+// New returns a Server that reaches the nodes through call.
+func New(state replica.State, call hostpaths.Caller) *Server {
+	return &Server{state: state, call: call}
+}
+
+func check(ctx context.Context, s *store.Snapshot, stack string) error {
+	if !stackname.Valid(stack + "_x") { // as the name of a service begins
+		return model.Invalidf("%.80q is not a valid name of a stack: `skep ls` lists all services", stack)
+	}
+	return scope.CheckStack(ctx, s, stack)
+}
+
+// GetStackContents implements skepv1.StacksServer.
+func (o *Server) GetStackContents(ctx context.Context, req *skepv1.GetStackContentsRequest) (*skepv1.StackContents, error) {
+	stack := req.GetStack()
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	if err := check(ctx, s, stack); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	contents := &skepv1.StackContents{
+		Variables:        slices.Sorted(maps.Keys(variables.Records().Get(s, stack).GetValues())),
+		UsedElsewhere:    usedElsewhere(s, stack),
+		HasGitConnection: gitsource.Records().Get(s, stack) != nil,
+		InMaintenance:    s.IDByName(model.Resources, model.MaintenanceKind+"/"+stack) != "",
+		HasRecords:       len(recordsOf(s, stack)) > 0,
+	}
+	if req.GetVolumes() {
+		contents.Volumes, err = o.volumesOf(ctx, s, stack)
+	}
+	return contents, wire.ToStatus(err)
+}
+
+// usedElsewhere returns the IDs of the secrets, configs and networks of a stack that other services use.
+func usedElsewhere(s *store.Snapshot, stack string) []string {
+	var ids []string
+	add := func(id string, a *api.Annotations) {
+		if stackname.Same(stackname.FromLabel(a), stack) {
+			ids = append(ids, id)
+		}
+	}
+	for service := range s.Services() {
+		spec := service.GetSpec()
+		if stackname.Same(stackname.FromLabel(spec.GetAnnotations()), stack) {
+			continue
+		}
+		for _, r := range spec.GetTask().GetContainer().GetSecrets() {
+			add(r.GetSecretId(), s.Secret(r.GetSecretId()).GetSpec().GetAnnotations())
+		}
+		for _, r := range spec.GetTask().GetContainer().GetConfigs() {
+			add(r.GetConfigId(), s.Config(r.GetConfigId()).GetSpec().GetAnnotations())
+		}
+		for _, a := range model.NetworksOf(spec) {
+			add(a.GetTarget(), s.Network(a.GetTarget()).GetSpec().GetAnnotations())
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// ForgetStack implements skepv1.StacksServer.
+func (o *Server) ForgetStack(ctx context.Context, req *skepv1.ForgetStackRequest) (*skepv1.ForgetStackResponse, error) {
+	stack := req.GetStack()
+	_, err := o.state.Update(ctx, func(tx *store.Tx) error {
+		s := tx.Snapshot()
+		if err := check(ctx, s, stack); err != nil {
+			return err
+		}
+		if isDeployed(s, stack) {
+			return model.Errorf(model.Precondition, "stack %s is being deployed again, so its variables are kept: "+
+				"when that has ended, repeat `skep rm %[1]s --purge`", stack)
+		}
+		for _, r := range recordsOf(s, stack) {
+			if err := tx.Remove(model.Resources, r.GetId()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return new(skepv1.ForgetStackResponse), wire.ToStatus(err)
+}
+
+// isDeployed reports whether a stack has a service, or a deployment that may still create one.
+func isDeployed(s *store.Snapshot, stack string) bool {
+	for range s.ServicesOfStack(stack) {
+		return true
+	}
+	d := deployments.Records().Get(s, stack)
+	return d != nil && d.GetEnded() == nil && d.GetError() == ""
+}
+
+// forgottenKinds are those of the records that are named KIND/STACK, and go when a stack is purged.
+func forgottenKinds() []string {
+	return []string{
+		model.VariablesKind, model.ImportedProjectKind, model.DeploymentHistoryKind, model.EndedDeploymentsKind, model.DeploymentKind,
+		model.MaintenanceKind,
+	}
+}
+
+// recordsOf returns what ForgetStack deletes.
+func recordsOf(s *store.Snapshot, stack string) []*api.Resource {
+	var list []*api.Resource
+	for _, kind := range forgottenKinds() {
+		if r, ok := s.Get(model.Resources, s.IDByName(model.Resources, kind+"/"+stack)).(*api.Resource); ok && r.GetKind() == kind {
+			list = append(list, r)
+		}
+	}
+	for _, p := range projectvolumes.OfStack(s, stack) {
+		if len(volumes.ConsumersOf(s, p.GetName())) == 0 { // otherwise it goes with its volume
+			list = append(list, projectvolumes.Records().Resource(s, p.GetName()))
+		}
+	}
+	return list
+}
