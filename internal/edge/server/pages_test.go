@@ -39,6 +39,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/edge/ui"
 	"github.com/skep-dev/skep/internal/platform/audit"
+	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
@@ -84,7 +85,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 					return nil, err
 				}
 			}
-			return compose.Load(ctx, compose.Options{Files: []string{path}, Name: name})
+			return compose.Load(ctx, compose.Options{Files: []string{path}, Name: name, Stored: with.Stored})
 		},
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
 			return insight.Overview(ctx, s, d, nil)
@@ -176,6 +177,7 @@ func (b *browser) send(method, path, kind string, content io.Reader) (status int
 	if to := resp.Header.Get("Location"); to != "" {
 		return resp.StatusCode, to, to
 	}
+	clitest.CheckDialog(b.T, string(body))
 	_, main, _ := strings.Cut(string(body), `<main id="main">`)
 	main = html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(main, " "))
 	return resp.StatusCode, string(body), strings.Join(strings.Fields(main), " ")
@@ -317,7 +319,8 @@ func TestServiceActions(t *testing.T) {
 	wait(t, func() bool {
 		return len(must[client.TaskListResult](t)(c.TaskList(t.Context(), client.TaskListOptions{})).Items) == 2
 	})
-	do("image", url.Values{"image": {"app:2"}}, "image: app:1 → app:2", "2 tasks restart", "docker service update --image app:2 web")
+	do("image", url.Values{"image": {"app:2"}}, "image: app:1 → app:2", "2 tasks restart",
+		"docker service update --no-resolve-image --image app:2 web")
 	if got := service().Spec.TaskTemplate.ContainerSpec.Image; got != "app:2" {
 		t.Errorf("the image is %s", got)
 	}

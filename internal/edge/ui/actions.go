@@ -91,7 +91,7 @@ func actions() []action {
 		{"stopjob", "Stop", danger, "DELETE /services/{id}", planStopJob},
 		{"removeleft", "Remove", danger, "DELETE /services/{id}", planRemoveLeft},
 		{"dismissleft", "Dismiss", normal, controlGit, planDismissLeft},
-		{"variables", "Variables", normal, "POST /skep/v1/variables/{name}", planVariables},
+		{"variables", "Variables", normal, variablesRoute, planVariables},
 		{"maintenance", "Maintenance", normal, "POST /skep/v1/stacks/{name}/maintenance", planMaintenance},
 		{"endmaintenance", "End maintenance", primary, "POST /skep/v1/stacks/{name}/maintenance", planEndMaintenance},
 		{"removestack", "Remove", danger, "DELETE /services/{id}", planRemoveStack},
@@ -164,11 +164,11 @@ type consent struct {
 	Given                bool
 }
 
-// askConsent adds a checkbox that the user must select. flag is its equivalent in a command.
+// askConsent adds a checkbox that the user must select. flag is its equivalent in the command, or "" if that does not ask.
 func (p *plan) askConsent(form url.Values, c consent, flag string) {
 	c.Given = form.Get(c.Name) == c.Subject
 	p.Consents = append(p.Consents, c)
-	if p.Command != "" {
+	if p.Command != "" && flag != "" {
 		p.Command += " " + flag
 	}
 }

@@ -26,6 +26,8 @@ type caller struct {
 
 	follow func() (*replica.Cursor, error)
 	seen   func(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error)
+	// needs returns the permission that the user lacks to call an API route, or "".
+	needs func(route string) string
 }
 
 // snapshot returns the user's part of this manager's state.
@@ -47,6 +49,7 @@ func (u *UI) as(r *http.Request) *caller {
 	out := &caller{
 		Client: c, transport: h.Transport, skep: skepclient.NewWithTransport("this manager", h.Transport),
 		parseCompose: u.cfg.LoadCompose, follow: u.cfg.Follow, seen: u.cfg.Seen,
+		needs: func(route string) string { return u.cfg.Needs(r.Context(), route) },
 	}
 	if r.MultipartForm != nil {
 		out.files = r.MultipartForm.File[filesField]

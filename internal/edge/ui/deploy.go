@@ -78,19 +78,47 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 		return p, model.Wrap(model.Invalid, err, "read the file")
 	}
 	p.Title, p.Back = "Deploy "+loaded.Name, address("stack", "name", loaded.Name)
-	if p.Command = "skep deploy --name " + loaded.Name + " compose.yaml"; prune.checked() {
-		p.Command += " --prune"
-	}
-	o := deploy.Options{Prune: prune.checked(), SkipBackup: fileBacksUpFirst(loaded) && p.offerSkipBackup(form)}
-	if err := c.planStack(ctx, p, form, loaded, uploads, o); err != nil {
+	env, err := c.planDotEnv(ctx, p, form, loaded.Name, uploads)
+	if err != nil {
 		return p, err
 	}
+	if env.req != nil { // the plan is that of a deployment with the variables that it stores
+		with := compose.Attachments{Files: uploads, Variables: map[string]compose.Stored{loaded.Name: env.stored}}
+		loaded, err = c.parseCompose(ctx, file, loaded.Name, with)
+	}
+	if err != nil {
+		return p, model.Wrap(model.Invalid, err, "read the file")
+	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return p, err
+	}
+	p.Command = deployCommand(loaded, prune.checked())
+	o := deploy.Options{Prune: prune.checked(), SkipBackup: fileBacksUpFirst(loaded) && p.offerSkipBackup(form)}
+	hasNewVariables := env.changes || len(unappliedOf(s, loaded.Name)) > 0
+	if err := c.planStack(ctx, p, form, loaded, uploads, o, hasNewVariables); err != nil {
+		return p, err
+	}
+	c.storeFirst(p, env)
 	return p, c.guardBranch(ctx, p, loaded.Name, form)
 }
 
-// planStack completes the plan that deploys a loaded stack.
+// deployCommand returns the command that deploys a file as the web UI does, which builds nothing.
+func deployCommand(loaded *compose.Stack, prunes bool) string {
+	command := "skep deploy --name " + loaded.Name + " compose.yaml"
+	if slices.ContainsFunc(loaded.Services, func(s compose.Service) bool { return s.Build != nil }) {
+		command += " --no-build"
+	}
+	if prunes {
+		command += " --prune"
+	}
+	return command
+}
+
+// planStack completes the plan that deploys a loaded stack. With new variables, it can be applied even if no service
+// changes, because only a deployment records that the stack has them.
 func (c *caller) planStack(
-	ctx context.Context, p *plan, form url.Values, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options,
+	ctx context.Context, p *plan, form url.Values, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options, hasNewVariables bool,
 ) (err error) {
 	defer func() { err = loaded.Mask.Error(err) }()
 	var log strings.Builder
@@ -124,7 +152,10 @@ func (c *caller) planStack(
 	if answer.GetSupersedes() && !planfmt.Refused(answer) {
 		p.Apply, notes = apply, append(notes, "this replaces the unfinished deployment of "+stack)
 	}
-	p.askToAccept(form, answer, d.Warnings())
+	if hasNewVariables && p.Apply == nil && !planfmt.Refused(answer) {
+		p.Apply, notes = apply, append(notes, "the stored variables change no service: the deployment only records that they are applied")
+	}
+	p.askToAccept(form, answer, d.Warnings(), "--accept")
 	if len(p.Lines) == 0 && len(notes) > 0 && p.Apply == nil {
 		p.Lines = []planfmt.Line{{Text: "Nothing would change."}}
 	}
@@ -138,8 +169,8 @@ func (c *caller) planStack(
 }
 
 // askToAccept makes a deployment depend on the user's consent to the changes that need it. The consent holds only for
-// the texts that the user has seen.
-func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []warning.Warning) {
+// the texts that the user has seen. flag is as for askConsent.
+func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []warning.Warning, flag string) {
 	var texts []string
 	for _, c := range answer.GetConsents() {
 		texts = append(texts, capitalized(c.GetText()))
@@ -153,7 +184,7 @@ func (p *plan) askToAccept(form url.Values, answer *skepv1.StackPlan, ofFiles []
 	all := strings.Join(texts, "\n\n")
 	p.Warning = strings.TrimSpace(p.Warning + "\n\n" + all)
 	subject := fmt.Sprintf("%x", sha256.Sum256([]byte(all)))
-	p.askConsent(form, consent{Name: acceptField, Label: "Accept these changes", Subject: subject}, "--accept")
+	p.askConsent(form, consent{Name: acceptField, Label: "Accept these changes", Subject: subject}, flag)
 }
 
 // dependencyNotes describes which services wait for others.

@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/sim/clitest"
 )
 
 func ofShop(name string) *api.Service {
@@ -96,6 +97,7 @@ func (b *bench) request(t *testing.T, path string, form url.Values) (status int,
 	if err != nil {
 		t.Fatal(err)
 	}
+	clitest.CheckDialog(t, string(data))
 	return resp.StatusCode, resp.Header, string(data)
 }
 

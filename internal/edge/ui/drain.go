@@ -13,7 +13,6 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/phrase"
-	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -30,8 +29,7 @@ func (c *caller) drainOf(ctx context.Context, form url.Values, title string) (sw
 	name := found.Node.Description.Hostname
 	// A leader that cannot report on a drain cannot pace one either.
 	left, err := c.skep.Draining(ctx, found.Node.ID)
-	command := printable.Command("skep", "drain", name)
-	return found.Node, &plan{Title: title + " " + name, Back: address("node", "name", name), Command: command}, left, err
+	return found.Node, &plan{Title: title + " " + name, Back: address("node", "name", name)}, left, err
 }
 
 // planDrain begins a paced drain. As with `skep drain`, the user must accept it if a task cannot move safely.
@@ -56,13 +54,13 @@ func planDrain(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		}
 		p.Lines = append(p.Lines, line)
 	}
-	p.Seen, p.Fields = fmt.Sprint(p.Lines), []field{accept}
+	p.Seen, p.Fields, p.Command = fmt.Sprint(p.Lines), []field{accept}, "skep drain "+c.nodeArgument(node)
 	if blocked {
 		p.Warning = node.Description.Hostname + " cannot be drained safely. " + stranded(moves)
 		if !accept.checked() {
 			return p, nil
 		}
-		p.Command += " --force"
+		p.Command = "" // `skep drain` either refuses, or with --force stops those tasks
 		p.Lines = append(p.Lines, planfmt.Line{Text: "tasks that cannot move keep running until you stop them on the node's page"})
 	}
 	p.Apply = func(ctx context.Context) (string, error) {
@@ -80,7 +78,7 @@ func planForceDrain(ctx context.Context, c *caller, form url.Values) (*plan, err
 	for _, t := range left {
 		p.Lines = append(p.Lines, planfmt.Line{Text: "stop " + t.Name})
 	}
-	p.Command += " --force"
+	p.Command = "skep drain " + c.nodeArgument(node) + " --force --timeout 0s" // with a timeout, it would wait for them first
 	p.Seen, p.Warning = fmt.Sprint(p.Lines), "These tasks stop now, even if no other node can replace them."
 	p.Apply = func(ctx context.Context) (string, error) {
 		return "", deploy.Drain(ctx, c.Client, node.ID, nodespec.DrainForced)

@@ -53,7 +53,7 @@ func planEnvironment(ctx context.Context, c *caller, form url.Values) (*plan, er
 		return p, nil
 	}
 	p.Command = "docker service update " + strings.Join(flags, " ") + " " + s.Spec.Name
-	return c.planUpdate(ctx, form, s, p)
+	return c.planUpdate(ctx, form, s, p, "")
 }
 
 // editVariables applies the changes from base to edited to the current variables, which another client may have changed.

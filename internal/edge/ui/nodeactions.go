@@ -72,7 +72,7 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		if len(lines) == 0 {
 			return p, nil
 		}
-		p.Command = "skep nodes " + command + " " + printable.Command(name)
+		p.Command = "skep nodes " + command + " " + c.nodeArgument(node)
 		moves, err := c.skep.PlanNode(ctx, node.ID, spec)
 		if err != nil {
 			return p, err
@@ -85,6 +85,15 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		}
 		return p, nil
 	}
+}
+
+// nodeArgument returns how a command names a node: by its host name, unless that host has joined more than once.
+func (c *caller) nodeArgument(node swarm.Node) string {
+	at, err := c.follow()
+	if err != nil || len(slices.Collect(at.Snapshot().NodesByHostname(node.Description.Hostname))) > 1 {
+		return node.ID
+	}
+	return printable.Command(node.Description.Hostname)
 }
 
 // stranded warns of the services with tasks that no other node could take.

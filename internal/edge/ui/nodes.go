@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
@@ -37,7 +38,9 @@ func nodesPage(v *view) []section {
 	return []section{v.nodeTabs("nodes"), card("nodes-card", "", t.block("nodes"))}
 }
 
-func nodeBadge(o *skepv1.NodeOverview) span {
+// nodeBadge shows the state of a node. It is drained only once `skep drain` would wait for nothing, whichever team's
+// tasks those are.
+func (v *view) nodeBadge(o *skepv1.NodeOverview) span {
 	b := healthBadge(o.GetHealth())
 	switch o.GetHealth() {
 	case health.Healthy:
@@ -46,6 +49,10 @@ func nodeBadge(o *skepv1.NodeOverview) span {
 		b.Text = "Reconnecting"
 	case health.Idle:
 		b.Text = map[string]string{"drain": "Drained", "pause": "Paused"}[o.GetAvailability()]
+		n := v.s.Node(o.GetId())
+		if n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && len(preview.Draining(v.s.Whole(), n, v.now)) > 0 {
+			return badge(Changing, "Draining")
+		}
 	}
 	return b
 }
@@ -66,7 +73,7 @@ func (v *view) nodeTable(list []*skepv1.NodeOverview, used usage, full bool) tab
 	for _, o := range list {
 		n := v.s.Node(o.GetId())
 		name := cell{v.nodeLink(o.GetId(), ""), text(" "), dim(v.roleOf(o))}
-		cells := append([]cell{name, {nodeBadge(o)}, {number(o.GetRunningTasks())}}, used.node(o.GetId(), full)...)
+		cells := append([]cell{name, {v.nodeBadge(o)}, {number(o.GetRunningTasks())}}, used.node(o.GetId(), full)...)
 		if full {
 			action := "activate"
 			if n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE {
@@ -91,11 +98,7 @@ func nodePage(v *view) []section {
 	}
 	o, n := nodes[i], v.s.Node(nodes[i].GetId())
 	used := v.hourOf(load.Query{Node: n.GetId()})
-	head := summary{Status: cell{nodeBadge(o)}, Toolbar: v.nodeButtons(n)}
-	draining := v.drainNotice(n)
-	if len(draining) > 0 && n.GetStatus().GetState() == api.NodeStatus_READY {
-		head.Status = cell{badge(Changing, "Draining")}
-	}
+	head := summary{Status: cell{v.nodeBadge(o)}, Toolbar: v.nodeButtons(n)}
 	head.Facts.add("Role", text(capitalized(v.roleOf(o))))
 	head.Facts.add("Address", text(o.GetAddress()))
 	head.Facts.add("Disk", used.node(n.GetId(), true)[2]...)
@@ -104,7 +107,7 @@ func nodePage(v *view) []section {
 	if len(copies) > 0 {
 		data = card("volumes-card", "Volumes", v.volumeTable(copies[:min(len(copies), pageSize)], nil).block("volumes"))
 	}
-	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n)), notices("drain", draining...)},
+	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n)), notices("drain", v.drainNotice(n)...)},
 		in(mainColumn, used.nodeCharts(n.GetId()), v.nodeTasks(n, used), data),
 		in(sideColumn, card("details-card", "Details", nodeDetails(n, o).block("details")),
 			v.recentEvents(timeline.Query{Node: model.NodeName(n)})))

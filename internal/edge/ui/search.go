@@ -30,7 +30,7 @@ func searchPage(v *view) []section {
 		add("Service", linkTo("service", o.GetName()), func() span { return v.serviceBadge(o) })
 	}
 	for _, o := range v.overview.GetNodes() {
-		add("Node", v.nodeLink(o.GetId(), ""), func() span { return nodeBadge(o) })
+		add("Node", v.nodeLink(o.GetId(), ""), func() span { return v.nodeBadge(o) })
 	}
 	for _, r := range v.httpsRoutes().GetRoutes() {
 		add("Route", link(r.GetHost()+r.GetPath(), "routes"), blank)

@@ -61,7 +61,7 @@ func planUnrotate(ctx context.Context, c *caller, form url.Values) (*plan, error
 
 // planCreateSecret creates a secret. No response contains its value.
 func planCreateSecret(_ context.Context, c *caller, form url.Values) (*plan, error) {
-	return planCreate("secret", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
+	return planCreate("skep", "secret", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
 		_, err := c.SecretCreate(ctx, client.SecretCreateOptions{Spec: swarm.SecretSpec{Annotations: name, Data: data}})
 		return err
 	}), nil
@@ -69,14 +69,15 @@ func planCreateSecret(_ context.Context, c *caller, form url.Values) (*plan, err
 
 // planCreateConfig creates a config.
 func planCreateConfig(_ context.Context, c *caller, form url.Values) (*plan, error) {
-	return planCreate("config", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
+	return planCreate("docker", "config", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
 		_, err := c.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: swarm.ConfigSpec{Annotations: name, Data: data}})
 		return err
 	}), nil
 }
 
-// planCreate returns the plan that creates a secret or a config from the name and the value in a form.
-func planCreate(kind string, form url.Values, create func(context.Context, swarm.Annotations, []byte) error) *plan {
+// planCreate returns the plan that creates a secret or a config from the name and the value in a form, as
+// the command of a program does.
+func planCreate(program, kind string, form url.Values, create func(context.Context, swarm.Annotations, []byte) error) *plan {
 	name, value := strings.TrimSpace(form.Get("name")), typed(form, "value")
 	p := &plan{Title: "Create a " + kind, Back: "secrets", Fields: []field{
 		{Name: "name", Label: "Name", Type: "text", Value: name}, {Name: "value", Label: "Value", Type: "textarea"},
@@ -89,7 +90,7 @@ func planCreate(kind string, form url.Values, create func(context.Context, swarm
 	if strings.HasSuffix(value, "\n") && kind == "secret" {
 		p.Lines[0].More = []string{"the value ends with a line break, which is part of the secret"}
 	}
-	p.Command, p.Seen = "docker "+kind+" create "+printable.Command(name)+" FILE", name
+	p.Command, p.Seen = program+" "+kind+" create "+printable.Command(name)+" FILE", name
 	p.Apply = func(ctx context.Context) (string, error) {
 		return "", create(ctx, swarm.Annotations{Name: name}, []byte(value))
 	}

@@ -61,7 +61,8 @@ func (c *caller) serviceOf(ctx context.Context, form url.Values, title string) (
 }
 
 // planUpdate completes the plan of an update by asking the swarm what the modified spec in s would change.
-func (c *caller) planUpdate(ctx context.Context, form url.Values, s swarm.Service, p *plan) (*plan, error) {
+// acceptFlag is as the flag of askConsent.
+func (c *caller) planUpdate(ctx context.Context, form url.Values, s swarm.Service, p *plan, acceptFlag string) (*plan, error) {
 	answer, err := c.skep.Plan(ctx, skepclient.PlanRequest{Services: []swarm.ServiceSpec{s.Spec}})
 	if err != nil {
 		return p, err
@@ -70,7 +71,7 @@ func (c *caller) planUpdate(ctx context.Context, form url.Values, s swarm.Servic
 		_, err := c.ServiceUpdate(ctx, s.ID, client.ServiceUpdateOptions{Version: s.Version, Spec: s.Spec})
 		return "", err
 	})
-	p.askToAccept(form, answer, nil)
+	p.askToAccept(form, answer, nil, acceptFlag)
 	return p, nil
 }
 
@@ -131,7 +132,7 @@ func planScale(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if n == 0 && mode.Replicated != nil {
 		p.Warning = name + " stops until it is scaled up again."
 	}
-	return c.planUpdate(ctx, form, s, p)
+	return c.planUpdate(ctx, form, s, p, "--accept")
 }
 
 // planImage gives a service another image.
@@ -148,9 +149,9 @@ func planImage(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	p.Fields = []field{{Name: "image", Label: "Image", Type: "text", Value: image}}
 	if image != imageName(container.Image) { // the same name keeps its digest
 		container.Image = image
+		p.Command = "docker service update --no-resolve-image --image " + printable.Command(image) + " " + s.Spec.Name
 	}
-	p.Command = "docker service update --image " + printable.Command(image) + " " + s.Spec.Name
-	return c.planUpdate(ctx, form, s, p)
+	return c.planUpdate(ctx, form, s, p, "")
 }
 
 // planRestart replaces the tasks of a service, one after the other as in any update.
@@ -161,7 +162,7 @@ func planRestart(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	}
 	s.Spec.TaskTemplate.ForceUpdate++
 	p.Command = "skep restart " + s.Spec.Name
-	return c.planUpdate(ctx, form, s, p)
+	return c.planUpdate(ctx, form, s, p, "")
 }
 
 // rolloutOf returns the current rollout of a service that the caller can see, or nil if this manager does not know it.

@@ -59,9 +59,14 @@ func planEdit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err := current.Merge(base, edited); err != nil {
 		return p, err
 	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return p, err
+	}
+	p.Notes = unappliedNotes(s, name, "This file has the values that run, so an edit does not apply them.")
 	o := deploy.Options{Prune: prune.checked(), KeepImages: true, Except: undone}
 	o.SkipBackup = fileBacksUpFirst(edited) && p.offerSkipBackup(form)
-	if err := c.planStack(ctx, p, form, edited, uploads, o); err != nil {
+	if err := c.planStack(ctx, p, form, edited, uploads, o, false); err != nil {
 		return p, err
 	}
 	return p, c.guardBranch(ctx, p, name, form)

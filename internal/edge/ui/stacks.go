@@ -151,6 +151,7 @@ func stackPage(v *view) []section {
 		[]section{
 			head.section(), notices("maintenance", v.maintenanceNotice(name)...), v.problemsOf(ofStack(name, s)),
 			notices("deployment", slices.Concat(v.deploymentNotice(name), v.variablesNotice(name), v.leftNotice(name))...),
+			notices("unapplied", v.unappliedNotice(name)...),
 			notices("releases", v.releaseNotices(list)...), v.deploymentsCard(name),
 		},
 		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),

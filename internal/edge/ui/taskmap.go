@@ -34,7 +34,7 @@ func (v *view) taskMap() []section {
 	for _, o := range v.overview.GetNodes() {
 		n := v.s.Node(o.GetId())
 		b := nodeBlock{Name: model.NodeName(n), Head: cell{dim(v.roleOf(o))}}
-		if status := nodeBadge(o); status.State != OK {
+		if status := v.nodeBadge(o); status.State != OK {
 			b.Head = cell{status}
 		}
 		for t := range v.s.TasksByNode(n.GetId()) {

@@ -26,6 +26,9 @@ import (
 // The values of the dialog's further buttons.
 const showValues, saveOnly = "values", "save"
 
+// variablesRoute changes the variables of a stack. Users who may call it may also read them.
+const variablesRoute = "POST /skep/v1/variables/{name}"
+
 // noVariable is the option that restores no variable.
 const noVariable = "(none)"
 
@@ -215,7 +218,10 @@ func describeEdits(stored *skepv1.StackVariables, req *skepv1.SetVariablesReques
 		if author := stored.GetPrevious()[name].GetAuthor(); author != nil {
 			l.Text += ", set by " + variableAuthor(author)
 		}
-		lines, command = append(lines, l), "skep env rollback "+req.GetStack()+" "+name+"\n"
+		lines = append(lines, l)
+	}
+	if len(req.GetRestore()) > 0 {
+		command = "skep env rollback " + req.GetStack() + " " + strings.Join(req.GetRestore(), " ") + "\n"
 	}
 	if len(set) > 0 {
 		command += "skep env set " + req.GetStack() + " " + strings.Join(set, "=VALUE ") + "=VALUE\n"
@@ -235,6 +241,14 @@ func (c *caller) planApplying(ctx context.Context, p *plan, stack string, onlySa
 	}
 	r, save := gitsource.Records().Get(s, stack), p.Apply
 	commit, obstacles := commitToApply(s, r)
+	if r == nil {
+		obstacles = []string{redeployAdvice(stack)}
+	}
+	advice := ""
+	if save == nil && len(obstacles) > 0 { // otherwise the plan says how to apply them
+		advice = capitalized(obstacles[0]) + "."
+	}
+	p.Notes = append(p.Notes, unappliedNotes(s, stack, advice)...)
 	// In other states, the status has the variables of an attempt that does not run.
 	isApplied := r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYED && variables.Version(s, stack) == r.GetStatus().GetVariables()
 	switch {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/history"
@@ -113,7 +114,7 @@ func (d *Deployments) start(
 		return nil, err
 	}
 	resp.Id, resp.SummaryId = record.GetId(), summaryID
-	if err := deployments.NoteVariables(tx, d.random, record, req.GetGivenVariables()); err != nil {
+	if err := stackvariables.NoteDeployment(tx, d.random, record, summaryID, req.GetGivenVariables()); err != nil {
 		return nil, err
 	}
 	return resp, deployments.NoteDependencies(tx, d.random, record, req.GetDefinitions())

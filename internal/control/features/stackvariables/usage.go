@@ -5,6 +5,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/variables"
@@ -16,8 +18,7 @@ import (
 func usageOf(s *store.Snapshot, stack string, now time.Time) variables.Usage {
 	u := variables.Usage{Now: now}
 	for _, d := range deployments.Summaries(s, stack) {
-		hasWorked := d.GetState() == deployments.Deployed && d.GetUndoneBy() == "" && d.GetRegression() == nil
-		if hasWorked && d.GetRollback() == nil { // a rollback reads no variable
+		if hasApplied(d) && d.GetRegression() == nil {
 			u.Succeeded = d.GetStarted().AsTime()
 			break
 		}
@@ -26,11 +27,23 @@ func usageOf(s *store.Snapshot, stack string, now time.Time) variables.Usage {
 		if !rollout.CurrentOf(s, service).GetStable() || workload.RunsToCompletion(service.GetSpec()) {
 			continue
 		}
-		spec, _ := proto.Marshal(service.GetSpec()) // it has been stored
-		u.Settings = append(u.Settings, spec)
-		for _, r := range service.GetSpec().GetTask().GetContainer().GetSecrets() {
-			u.Settings = append(u.Settings, s.Secret(r.GetSecretId()).GetSpec().GetData())
-		}
+		u.Settings = append(u.Settings, settingsOf(s, service)...)
 	}
 	return u
+}
+
+// hasApplied reports whether a deployment has succeeded with the variables of its time, and has not been undone.
+func hasApplied(d *skepv1.DeploymentSummary) bool {
+	readsVariables := d.GetRollback() == nil && !d.GetKeepsVariables()
+	return readsVariables && d.GetState() == deployments.Deployed && d.GetUndoneBy() == ""
+}
+
+// settingsOf returns the part of variables.Usage.Settings that belongs to a service.
+func settingsOf(s *store.Snapshot, service *api.Service) [][]byte {
+	spec, _ := proto.Marshal(service.GetSpec()) // it has been stored
+	list := [][]byte{spec}
+	for _, r := range service.GetSpec().GetTask().GetContainer().GetSecrets() {
+		list = append(list, s.Secret(r.GetSecretId()).GetSpec().GetData())
+	}
+	return list
 }

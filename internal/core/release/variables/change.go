@@ -23,7 +23,8 @@ type Usage struct {
 	Settings [][]byte
 }
 
-func (u Usage) runs(value string) bool {
+// Runs reports whether the settings contain a value. A short one may be there by coincidence.
+func (u Usage) Runs(value string) bool {
 	return value != "" && slices.ContainsFunc(u.Settings, func(data []byte) bool { return bytes.Contains(data, []byte(value)) })
 }
 

@@ -88,7 +88,7 @@ func noteChange(before, after *skepv1.StackVariables, name string, isRollback bo
 	}
 	last, previous := before.GetChanges()[name], before.GetPrevious()[name]
 	// A deployment may succeed without the new value, as when it leaves out the service that uses it.
-	stillRunsPrevious := u.runs(previous.GetValue()) && !u.runs(value)
+	stillRunsPrevious := u.Runs(previous.GetValue()) && !u.Runs(value)
 	hasRun := last.GetHasRun() || u.Succeeded.After(last.GetAt().AsTime()) && !stillRunsPrevious
 	previousHasRun := !last.GetRollback() && (previous.GetHasRun() || stillRunsPrevious)
 	replaced := &skepv1.PreviousValue{Value: value, Author: before.GetAuthors()[name], HasRun: hasRun}

@@ -76,7 +76,7 @@
   const steps = (next) => {
     const focused = document.activeElement?.id;
     ['plan-title', 'plan-notes', 'plan-steps'].forEach((id) => document.getElementById(id).replaceWith(next.querySelector('#' + id)));
-    if (['plan-consent', 'plan-accept', 'plan-skipbackup'].includes(focused)) document.getElementById(focused)?.focus();
+    if (['plan-consent', 'plan-accept', 'plan-skipbackup', 'plan-storeenv'].includes(focused)) document.getElementById(focused)?.focus();
   };
   // A button has changed the fields, and they still count as typed.
   const refill = (next) => {
