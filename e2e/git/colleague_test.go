@@ -81,12 +81,16 @@ services:
     deploy: {update_config: {monitor: 1s}, labels: {skep.https: "${APP_HOST}=80"}}
 volumes: {data: {}}
 `)
+	f.Write(t, "preview.yaml", "services: {web: {environment: [DB_PASSWORD]}}")
 	f.Replacer = strings.NewReplacer("example.com", "localhost", "--wait", "--wait --timeout 1m") // which needs no public authority
 	f.EnableHTTPS(t, "m1")
 	const page = "docs/use/git.md"
+	f.Sh(t, fmt.Sprintf(`APP_HOST=shop.localhost skep deploy --name shop; skep exec shop_web sh -c 'echo of shop >/data/file'
+		skep volume target add nas %s --all -o %s/recovery.key; skep backup now`, t.TempDir(), t.TempDir()))
 	f.Sh(t, f.Commands(t, page, "Preparing previews"))
-	job := f.asOwnerOf(t, f.Dir+"/preview.dockercontext") + "PR=12; "
+	job := f.asOwnerOf(t, f.Dir+"/preview.dockercontext") + "PR=12; PREVIEW_PASSWORD=x; "
 	f.Want(t, job+f.Commands(t, page, "Deploying a preview"), "route https://pr12.preview.localhost")
+	f.Want(t, job+"skep exec preview_pr12_web cat /data/file", "of shop")
 	f.Sh(t, job+f.Commands(t, page, "Removing a preview"))
 	if out := f.Sh(t, "skep ls; docker volume ls"); strings.Contains(out, "preview_pr12") {
 		t.Error("the preview remains")

@@ -78,31 +78,3 @@ func TestRestoreLargeVolume(t *testing.T) {
 	s.must(t, advisedCommand(t, s.must(t, "volume cancel shop_data", ""), "volume release"), "is released")
 	s.WantRunning(t, "m1", "shop_db", 1, time.Minute)
 }
-
-// TestRefreshStaging follows the manual.
-func TestRefreshStaging(t *testing.T) {
-	harness.SkipUnlessFull(t)
-	t.Parallel()
-	s := newBackupSwarm(t, 1, 0)
-	const compose = `{services: {db: {image: IMAGE, command: [serve], volumes: ["data:/data"]}}, volumes: {data: }}`
-	production, staging := s.NewProject(t, "shop", compose), s.NewProject(t, "staging", compose)
-	for name, p := range map[string]*harness.Project{"shop": production, "staging": staging} {
-		p.Must(t, "", harness.DeployAndWait)
-		s.ExecInTask(t, "m1", name+"_db", "sh", "-c", "echo "+name+" >/data/file")
-	}
-	s.coverAll(t)
-	s.ExecInTask(t, "m1", "shop_db", "sh", "-c", "echo later >>/data/file")
-	if out, err := s.try(t, "volume restore shop_data --as staging_data"); err == nil || strings.Contains(out, "in place") ||
-		!strings.Contains(out, "`skep volume rm staging_data`") {
-		t.Errorf("a copy over the volume of a service: %v\n%s", err, out)
-	}
-	for line := range strings.Lines(new(harness.Example).Commands(t, "docs/use/volume-backups.md", "Refreshing staging from production")) {
-		command := strings.Replace(strings.TrimPrefix(line, "skep "), "deploy", harness.DeployAndWait, 1)
-		command = strings.Replace(command, "volume rm", "volume rm --yes", 1)
-		if out, err := production.Skep(t, "", strings.Fields(command)...); err != nil || strings.Contains(out, "new and empty") {
-			t.Fatalf("%s: %v\n%s", line, err, out)
-		}
-	}
-	staging.WantFiles(t, "db", "shop\n", "/data/file")
-	production.WantFiles(t, "db", "shop\nlater\n", "/data/file")
-}

@@ -26,6 +26,7 @@ func chain() []check {
 		eachService(checkMoves),
 		eachEvent(checkDrain),
 		eachService(checkStorage),
+		eachService(checkCopy),
 		eachEvent(checkTargetSecrets),
 		eachService(checkFollow),
 		eachService(checkEgress),

@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
@@ -68,6 +69,8 @@ type Controller struct {
 
 	cfg   Config
 	users txn.State
+	// copies has a lock for each stack whose copy a request works on.
+	copies keyed.Locks
 	// recovering has an element while a step of a recovery runs.
 	recovering chan struct{}
 	// triedImages has the results of restoring the images of earlier releases, by digest. Only that step uses it.

@@ -41,6 +41,7 @@ func All() []Kind {
 		{model.DeploymentHistoryKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.ImportedProjectKind, Stack, Operators, NoInput, Unlisted, stackInKey}, // only names
 		{model.MaintenanceKind, Stack, Everyone, NoInput, Listed, stackInKey},
+		{model.StackCopyKind, Stack, Operators, NoInput, Listed, stackInKey},
 		{model.LimitKind, Stack, Everyone, NoInput, Unlisted, nil},
 
 		// Services.

@@ -58,6 +58,8 @@ type Options struct {
 	DryRun bool
 	// CopyFiles converts the bind mounts of the project. NoCopyFiles fails if the stack does so anyway.
 	CopyFiles, NoCopyFiles bool
+	// DataFrom is the stack on whose newest backups a new stack starts, or "". The stack stays a copy without it.
+	DataFrom string
 	// ConfirmCopy, if not nil, is called if the stack needs CopyFiles. It gets a line for each source, and fails to decline.
 	ConfirmCopy func(conversions []string) error
 	// Accept gives the consent that some changes need. Without it, Check calls AskConsent with a question, or fails if
@@ -121,6 +123,9 @@ type Deployment struct {
 	// project has converted them; it is nil if the stack does not copy its files. projectVolumes are its records to store.
 	project        *projectfiles.Plan
 	projectVolumes []*skepv1.ProjectVolume
+	// isCopy is set if the stack is or becomes a copy of another. dataRequest is nil without Options.DataFrom.
+	isCopy      bool
+	dataRequest *skepv1.CopyStackDataRequest
 	// imported is the record of an imported stack, or nil. importedNext is to replace it, unless it is nil.
 	imported, importedNext *skepv1.ImportedProject
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
@@ -171,7 +176,13 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.checkInputs(ctx); err != nil {
 		return err
 	}
+	if err := p.isolate(ctx); err != nil {
+		return err
+	}
 	if err := p.resolveBinds(ctx); err != nil {
+		return err
+	}
+	if err := p.planCopy(ctx); err != nil {
 		return err
 	}
 	p.narrow()
@@ -213,6 +224,9 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 
 // objects does all that precedes the deployment of services.
 func (p *Deployment) objects(ctx context.Context) error {
+	if err := p.copyData(ctx); err != nil {
+		return err
+	}
 	if err := p.networks(ctx); err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 	reads := []func(){
 		func() { _, _ = p.deployedServices(ctx) },
 		func() { _, _ = p.importedProject(ctx) },
+		func() { _, _ = p.copyRecord(ctx) },
 	}
 	if len(p.stack.Binds) > 0 {
 		reads = append(reads, func() { _, _ = p.volumeRecords(ctx) }, func() { _, _ = p.projectVolumeRecords(ctx) },

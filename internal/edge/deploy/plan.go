@@ -62,6 +62,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	for _, step := range plan.GetSteps() {
 		p.dropJudgedWarnings(step)
 		p.allowMovedLatest(step)
+		p.dropCopyHold(step)
 		key := objectKey{step.GetKind(), step.GetName()}
 		if step.GetAction() == specdiff.PlanKeep {
 			_, p.kept[key] = p.lookups.Load(key)

@@ -21,6 +21,7 @@ import (
 func (p *Deployment) newProjectState(ctx context.Context, deployed []swarm.Service) projectfiles.State {
 	state := projectfiles.State{
 		Services: slices.Clone(deployed), Checkout: projectfiles.Checkout{Root: p.o.Checkout, Watched: p.o.Watched},
+		GetsData:   p.o.DataFrom != "",
 		HasSecrets: func(secrets []swarm.SecretSpec) (bool, error) { return p.hasSecrets(ctx, secrets) },
 		List: func(volume, path string, options skepclient.ListingOptions) *skepv1.VolumeListing {
 			return p.listVolume(ctx, skepclient.VolumePath{Volume: volume, Path: path}, options)
@@ -75,6 +76,9 @@ func (p *Deployment) findSources(ctx context.Context, state *projectfiles.State)
 	}
 	if len(state.Services) == 0 && !p.o.CopyFiles {
 		state.FormerBinds = found.used
+	}
+	if p.isCopy { // what a node has at a path of the project belongs to the source
+		state.OnNode = nil
 	}
 	return found, nil
 }

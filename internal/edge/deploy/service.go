@@ -104,7 +104,11 @@ func (p *Deployment) warnOfPartners() {
 
 // specOf returns the spec that the deployment writes for a service.
 func (p *Deployment) specOf(s compose.Service) swarm.ServiceSpec {
-	spec := withKeptFiles(p.ready[s.Key].spec, p.ready[s.Key].askedPaths)
+	return p.withRunOnce(s, withKeptFiles(p.ready[s.Key].spec, p.ready[s.Key].askedPaths))
+}
+
+// withRunOnce returns a spec for a service, marked if the service runs once.
+func (p *Deployment) withRunOnce(s compose.Service, spec swarm.ServiceSpec) swarm.ServiceSpec {
 	if p.runsOnce(s) {
 		return markRunOnce(spec)
 	}

@@ -38,7 +38,7 @@ func (p *Plan) Apply() {
 		// The order is that of a compose file which declares the same objects, such as the one that the web UI shows.
 		slices.SortStableFunc(c.Mounts, func(a, b mount.Mount) int { return strings.Compare(a.Target, b.Target) })
 		compose.SortReferences(c)
-		p.dropRelabeling(service)
+		dropRelabeling(p.stack, service)
 	}
 }
 
@@ -158,14 +158,14 @@ func refer(c *swarm.ContainerSpec, o object, target string, a attributes) {
 }
 
 // dropRelabeling removes the SELinux options of the mounts that are no longer bind mounts.
-func (p *Plan) dropRelabeling(service compose.Service) {
+func dropRelabeling(stack *compose.Stack, service compose.Service) {
 	labels := service.Spec.Labels
 	modes, err := containeropt.ReadRelabel(labels[containeropt.RelabelLabel])
 	if err != nil {
 		return // the swarm refuses the label
 	}
 	var kept []string
-	for _, b := range p.stack.Binds {
+	for _, b := range stack.Binds {
 		if mode := modes[path.Clean(b.Target)]; b.Service == service.Key && mode != "" {
 			kept = append(kept, b.Target+":"+mode)
 		}

@@ -29,6 +29,8 @@ func (p *Plan) describe(s *source) string {
 		return "scratch with " + phrase.Plural(s.local.files(), "file") + ", whose changes are discarded with each task"
 	case s.kind == asSubpath:
 		return below(s.top, s.path) + " in volume " + volume
+	case p.state.GetsData: // the deployment says which
+		return "volume " + volume
 	case p.state.exists(volume) || p.state.Unused[volume]:
 		return "volume " + volume + ", which keeps its data"
 	case s.local.files() > 0 && s.declared():

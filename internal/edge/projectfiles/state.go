@@ -39,6 +39,9 @@ type State struct {
 	// FormerBinds are the sources that a removed stack has bound. Its data directories stay bind mounts.
 	FormerBinds []string
 
+	// GetsData is set if the deployment restores backups into new volumes.
+	GetsData bool
+
 	Checkout Checkout
 	// LeftOut are the keys of the services that the deployment does not change.
 	LeftOut []string

@@ -92,6 +92,7 @@ func samples() map[string]kindSample {
 		"skep.sso-secret":         {new(skepv1.ProviderSecret), "corp"},
 		"skep.sso-session":        {new(skepv1.SignInSession), "epoch/digest"},
 		"skep.stack":              {new(skepv1.StackHistory), "shop"},
+		"skep.stack-copy":         {new(skepv1.StackCopy), "shop"},
 		"skep.standby":            {new(skepv1.Standby), "shop_web/1"},
 		"skep.transfer":           {new(skepv1.VolumeTransfer), "shop_web/1"},
 		"skep.trust":              {new(skepv1.TrustRules), ""},

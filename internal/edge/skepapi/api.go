@@ -63,6 +63,7 @@ func (a *API) Sections() []Section {
 		{"Project files", a.projectVolumeEndpoints()},
 		{"Removing stacks", a.stackContentsEndpoints()},
 		{"Imported projects", a.importedProjectEndpoints()},
+		{"Copies of stacks", a.stackCopyEndpoints()},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},

@@ -55,6 +55,7 @@ func WrittenKinds() map[string]string {
 	add(model.BackupKind, "POST volumes/backup volumes/backup/cancel")
 	add(model.ProjectVolumeKind, "POST project-volumes/{name}")
 	add(model.ImportedProjectKind, "POST imported-projects/{name}")
+	add(model.StackCopyKind, "POST stack-copies/{name}")
 	add(model.NetPolicyKind, "POST networks/policies")
 	add(model.HTTPSCertificateKind, "POST https/renew")
 	add(model.UserKind, "POST whoami/renew")

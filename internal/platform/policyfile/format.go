@@ -121,5 +121,6 @@ type grant struct {
 	Mount               string `yaml:"mount,omitempty" doc:"An exact host path, with :ro for read-only access."`
 	Network             string `yaml:"network,omitempty" doc:"The name of a network."`
 	Volume              string `yaml:"volume,omitempty" doc:"The name of a volume."`
+	Backups             string `yaml:"backups,omitempty" doc:"A stack on whose backups copies may start."`
 	DefaultCapabilities bool   `yaml:"default-capabilities,omitempty" doc:"Let cap_add restore default capabilities despite cap-drop."`
 }

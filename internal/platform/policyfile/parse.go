@@ -194,7 +194,8 @@ func (c closed) message() (*skepv1.ClosedNetworks, error) {
 
 func (g grant) message() (*skepv1.StackGrant, error) {
 	var given grants.List
-	for kind, argument := range map[string]string{grants.Mount: g.Mount, grants.Network: g.Network, grants.Volume: g.Volume} {
+	arguments := map[string]string{grants.Mount: g.Mount, grants.Network: g.Network, grants.Volume: g.Volume, grants.Backups: g.Backups}
+	for kind, argument := range arguments {
 		if argument != "" {
 			given = append(given, grants.New(g.Stack, kind, argument))
 		}
@@ -203,7 +204,7 @@ func (g grant) message() (*skepv1.StackGrant, error) {
 		given = append(given, grants.New(g.Stack, grants.DefaultCapabilities, ""))
 	}
 	if len(given) != 1 {
-		return nil, errors.New("an entry of grants needs exactly one of mount, network, volume and `default-capabilities: true`")
+		return nil, errors.New("an entry of grants needs exactly one of mount, network, volume, backups and `default-capabilities: true`")
 	}
 	return given[0], nil
 }

@@ -116,6 +116,8 @@ func grantOf(g *skepv1.StackGrant) grant {
 		out.Network = g.GetName()
 	case grants.Volume:
 		out.Volume = g.GetName()
+	case grants.Backups:
+		out.Backups = g.GetName()
 	}
 	return out
 }

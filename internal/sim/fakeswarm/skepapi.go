@@ -179,7 +179,7 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 func isEmptyList(path string) bool {
 	kind, rest, _ := strings.Cut(strings.TrimPrefix(path, "/skep/v1/"), "/")
 	switch kind {
-	case "imported-projects", "project-volumes":
+	case "imported-projects", "project-volumes", "stack-copies":
 		return true
 	case "git", "teams", "volumes":
 		return rest == ""

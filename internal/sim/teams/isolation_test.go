@@ -45,7 +45,7 @@ func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
 	}
 }
 
-// step is the result of a fault, some commands of blog, and two of shop.
+// step is the result of a fault, some commands of blog, and three of shop.
 type step struct {
 	// seen is what shop sees afterwards.
 	seen, log string
@@ -61,6 +61,7 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 		shop, blog := rand.New(rand.NewPCG(first, 2*n)), rand.New(rand.NewPCG(first, 2*n+1))
 		// The commands on records have their own random numbers, so that found sequences stay the same.
 		shopRecords, blogRecords := rand.New(rand.NewPCG(^first, 2*n)), rand.New(rand.NewPCG(^first, 2*n+1))
+		shopCopies, blogCopies := rand.New(rand.NewPCG(first, ^(2*n))), rand.New(rand.NewPCG(first, ^(2*n+1)))
 		run := func(who string, c command) error {
 			err := c.run()
 			s.log = append(s.log, fmt.Sprintf("%s: %v", c.text, err))
@@ -75,7 +76,14 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 				_ = run("blog", s.hostileOnRecords(blogRecords))
 				synctest.Wait()
 			}
+			if shared == nil {
+				_ = run("blog", s.hostileOnCopies(blogCopies))
+				s.checkCopiesOfBlog()
+			}
 			s.pass(30 * time.Second)
+			if err := run("shop", s.ordinaryOnCopies(shopCopies)); err != nil {
+				s.Fatal(strings.Join(s.log, "\n"))
+			}
 			onRecords := ids.ReplaceAllString(fmt.Sprint(run("shop", s.ordinaryOnRecords(shopRecords))), "ID")
 			c, response, excused := s.ordinary(shop), "", shared != nil && shared[i].excused
 			if !excused {
@@ -134,7 +142,7 @@ func (s *swarm) checkBlog() {
 // seenByShop describes what shop can list, its tasks, and who answers at its ports and names.
 func (s *swarm) seenByShop() string {
 	shop, state := fixture.As(s.Context(), "shop"), s.state.View()
-	lines := s.recordsOfShop()
+	lines := append(s.recordsOfShop(), s.dataOfShop()...)
 	networks, err := s.ops.ListNetworks(shop, new(api.ListNetworksRequest))
 	s.must(err)
 	for _, n := range networks.GetNetworks() {

@@ -51,10 +51,10 @@ func (s *swarm) addBackups() {
 		}()
 		return near, nil
 	}
-	mover := volumemover.New(volumemover.Config{
+	s.mover = volumemover.New(volumemover.Config{
 		State: s.state, Dial: dial, Random: rand.Reader, Clock: time.Now, Repository: volumebackups.Repository, Log: slog.New(slog.DiscardHandler),
 	})
-	s.backups = volumebackups.New(volumebackups.Config{State: s.state, Dial: dial, Random: rand.Reader, Clock: time.Now, Mover: mover})
+	s.backups = volumebackups.New(volumebackups.Config{State: s.state, Dial: dial, Random: rand.Reader, Clock: time.Now, Mover: s.mover})
 	s.write(func(tx *store.Tx) error {
 		err := backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"})
 		for _, service := range []string{"shop_files", "blog_former"} {

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
+	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/access/apigrant"
 	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -44,6 +45,7 @@ type swarm struct {
 	variables *stackvariables.Server
 	consents  *policies.Consents
 	backups   *volumebackups.Controller
+	mover     *volumemover.Mover
 	endTerm   func()
 	// log has the commands so far.
 	log []string
@@ -88,6 +90,7 @@ func startSwarm(t *testing.T) *swarm {
 	}
 	s.addRecords()
 	s.addBackups()
+	s.addDatabase()
 	s.pass(10 * time.Second)
 	return s
 }

@@ -9,13 +9,21 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 )
 
-// Find returns those of some paths that exist.
+// Find returns those of some paths that exist. No regular file is found at a path that ends in a slash.
 func Find(ctx context.Context, paths []string, docker Docker) ([]string, error) {
-	absent := func(path string) bool { return missing(docker.Redirect(path)) }
+	absent := func(path string) bool {
+		return missing(docker.Redirect(path)) || strings.HasSuffix(path, "/") && isFile(docker.Redirect(path))
+	}
 	return interruptibly(ctx, func() ([]string, error) { return slices.DeleteFunc(slices.Clone(paths), absent), nil })
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(filepath.Clean(path))
+	return err == nil && info.Mode().IsRegular()
 }
 
 // missing reports whether a path certainly does not exist. One that cannot be examined may hold data.

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/access/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -76,6 +78,9 @@ func usesGrant(s *store.Snapshot, spec *api.ServiceSpec, g *skepv1.StackGrant) b
 		return slices.ContainsFunc(c.GetMounts(), func(m *api.Mount) bool {
 			return m.GetType() == api.Mount_VOLUME && m.GetSource() == g.GetName()
 		})
+	case grants.Backups:
+		isOwn := teams.Of(s).Grants(g.GetStack(), spec.GetAnnotations().GetName())
+		return isOwn && stackname.Same(stackcopies.OfService(s, spec).GetSource(), g.GetName())
 	case grants.Network:
 		id := s.IDByName(model.Networks, g.GetName())
 		return slices.ContainsFunc(model.NetworksOf(spec), func(a *api.NetworkAttachmentConfig) bool { return a.GetTarget() == id })

@@ -12,10 +12,12 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/backup/restores"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/projectvolumes"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -58,9 +60,12 @@ func (o *Server) GetStackContents(ctx context.Context, req *skepv1.GetStackConte
 		UsedElsewhere:    usedElsewhere(s, stack),
 		HasGitConnection: gitsource.Records().Get(s, stack) != nil,
 		InMaintenance:    s.IDByName(model.Resources, model.MaintenanceKind+"/"+stack) != "",
-		HasRecords:       len(recordsOf(s, stack)) > 0,
+		HasRecords:       len(recordsOf(s, stack)) > 0 || stackcopies.Get(s, stack) != nil,
 	}
 	if req.GetVolumes() {
+		if err := restores.CheckCopyIdle(s, stack); err != nil { // it would add a volume after the list
+			return nil, wire.ToStatus(err)
+		}
 		contents.Volumes, err = o.volumesOf(ctx, s, stack)
 	}
 	return contents, wire.ToStatus(err)
@@ -110,7 +115,7 @@ func (o *Server) ForgetStack(ctx context.Context, req *skepv1.ForgetStackRequest
 				return err
 			}
 		}
-		return nil
+		return restores.ForgetCopy(tx, stack)
 	})
 	return new(skepv1.ForgetStackResponse), wire.ToStatus(err)
 }

@@ -1,5 +1,6 @@
 // Package grants defines what an admin can grant to the operators of one stack: a host path, a network or a volume by
-// its exact name, and the default capabilities. It validates, compares and formats grants, and keeps no state.
+// its exact name, the backups of another stack, and the default capabilities. It validates, compares and formats
+// grants, and keeps no state.
 //
 // Package swarmpolicy stores them, package teams selects those of a service, and admission control applies them.
 package grants
@@ -18,11 +19,12 @@ const (
 	Mount               = "mount"
 	Network             = "network"
 	Volume              = "volume"
+	Backups             = "backups"
 	DefaultCapabilities = "default-capabilities"
 )
 
 // Kinds returns all kinds of grants.
-func Kinds() []string { return []string{Mount, Network, Volume, DefaultCapabilities} }
+func Kinds() []string { return []string{Mount, Network, Volume, Backups, DefaultCapabilities} }
 
 const readOnlySuffix = ":ro"
 
@@ -59,9 +61,9 @@ func Same(a, b *skepv1.StackGrant) bool {
 	return stackname.Same(a.GetStack(), b.GetStack()) && isFor(a, b.GetKind(), b.GetName())
 }
 
-// isFor reports whether a grant names an object. Only the names of networks ignore case, as the store does.
+// isFor reports whether a grant names an object. Only the names of networks and stacks ignore case, as the store does.
 func isFor(g *skepv1.StackGrant, kind, name string) bool {
-	return g.GetKind() == kind && (g.GetName() == name || kind == Network && strings.EqualFold(g.GetName(), name))
+	return g.GetKind() == kind && (g.GetName() == name || (kind == Network || kind == Backups) && strings.EqualFold(g.GetName(), name))
 }
 
 // List is a list of grants.

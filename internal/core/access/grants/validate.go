@@ -50,7 +50,7 @@ func Normal(g *skepv1.StackGrant) *skepv1.StackGrant {
 	switch {
 	case g.GetKind() == Mount && g.GetName() != "/":
 		normal.Name = strings.TrimSuffix(g.GetName(), "/")
-	case g.GetKind() == Network:
+	case g.GetKind() == Network, g.GetKind() == Backups:
 		normal.Name = strings.ToLower(g.GetName())
 	}
 	return normal
@@ -81,6 +81,8 @@ func check(g *skepv1.StackGrant) error {
 		return errors.New("only a mount can be read-only")
 	case kind == DefaultCapabilities && name != "":
 		return errors.New("it takes no name")
+	case kind == Backups && !stackname.Valid(name):
+		return errors.New("give the exact name of a stack, without patterns")
 	case kind != DefaultCapabilities && !objectName.MatchString(name):
 		return fmt.Errorf("give the exact name of the %s, without patterns, templates or options", kind)
 	case kind == Network && (netspec.PredefinedNetwork(name) || name == "ingress" || name == "docker_gwbridge"):

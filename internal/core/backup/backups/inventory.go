@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/storage/holds"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -119,6 +120,7 @@ func Take(s *store.Snapshot) *Inventory {
 // addUses adds the places of a service.
 func (inv *Inventory) addUses(service *api.Service) {
 	c := selectionOf(service.GetSpec(), inv.all)
+	c.isInCopy = !c.asksForBackups() && stackcopies.OfService(inv.s, service.GetSpec()) != nil
 	var records []*skepv1.SlotVolumes
 	if volumespec.HasNodeVolume(service.GetSpec().GetTask()) {
 		records = slices.DeleteFunc(volumes.List(inv.s, model.NameOf(service)), func(r *skepv1.SlotVolumes) bool {

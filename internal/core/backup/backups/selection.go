@@ -55,6 +55,8 @@ type selection struct {
 	// isOff is set if the service opts out, and hasOwn if its labels configure backups of its own.
 	isOff, hasOwn    bool
 	include, exclude []string
+	// isInCopy is set if its stack is a copy, and none of its labels asks for backups.
+	isInCopy bool
 }
 
 func selectionOf(spec *api.ServiceSpec, all *skepv1.BackupTarget) selection {
@@ -64,6 +66,11 @@ func selectionOf(spec *api.ServiceSpec, all *skepv1.BackupTarget) selection {
 	c.isOff = c.labels[volumespec.BackupLabel] == volumespec.BackupOff
 	c.hasOwn = volumespec.HasBackupSchedule(spec.GetAnnotations()) || !c.isOff && all != nil && HasSettings(c.labels)
 	return c
+}
+
+// asksForBackups reports whether a label of the service asks for backups, and does not only limit them.
+func (c selection) asksForBackups() bool {
+	return c.hasOwn || HasSettings(c.labels) || len(c.include) > 0 || AsksBeforeDeploy(c.spec.GetAnnotations().GetLabels())
 }
 
 // HasOwn reports whether the labels of a service, which may be nil, configure backups of its own.
@@ -135,7 +142,15 @@ func (c selection) place(m *api.Mount, targets []*skepv1.BackupTarget) *skepv1.P
 	return p
 }
 
-// exclusion returns the label that leaves a place out, or "".
+// inCopy is the reason why the places in the copy of a stack are excluded.
+const inCopy = "its stack is a copy, and no label asks for backups"
+
+// IsExcludedByLabel reports whether a user has declared that a place needs no backup.
+func IsExcludedByLabel(p *skepv1.Place) bool {
+	return p.GetCoverage() == skepv1.Place_EXCLUDED && p.GetReason() != inCopy
+}
+
+// exclusion returns why a place is left out, or "".
 func (c selection) exclusion(p *skepv1.Place) string {
 	switch isIncluded := slices.Contains(c.include, p.GetPath()); {
 	case c.isOff:
@@ -144,6 +159,8 @@ func (c selection) exclusion(p *skepv1.Place) string {
 		return "the label " + ExcludeLabel + " lists it"
 	case volumespec.OptsOutOfStay(c.spec.GetAnnotations()) && !isIncluded && p.GetKind() != skepv1.Place_DIRECTORY:
 		return "the label " + volumespec.StayLabel + "=false declares it disposable"
+	case c.isInCopy:
+		return inCopy
 	default:
 		return ""
 	}

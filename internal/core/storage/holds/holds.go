@@ -4,6 +4,7 @@
 package holds
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -47,11 +48,11 @@ func Remove(tx *store.Tx, owner, id string) error {
 	return nil
 }
 
-// Release takes some places of a node out of all holds, and deletes the holds that have no others.
+// Release takes some places of a node out of the holds for that node or for any, and deletes the holds that have no others.
 func Release(tx *store.Tx, random io.Reader, nodeID string, places []string) error {
 	isReleased := func(place string) bool { return slices.Contains(places, place) }
 	for _, h := range records().List(tx.Snapshot().Whole(), "") {
-		if nodeID == "" || h.GetNodeId() != nodeID || !slices.ContainsFunc(h.GetPlaces(), isReleased) {
+		if nodeID == "" || cmp.Or(h.GetNodeId(), nodeID) != nodeID || !slices.ContainsFunc(h.GetPlaces(), isReleased) {
 			continue
 		}
 		var err error

@@ -21,7 +21,7 @@ func Owner(t *skepv1.VolumeTransfer) string {
 	if len(t.GetSlots()) > 0 {
 		return t.GetSlots()[0].GetService()
 	}
-	return t.GetBackup().GetSlot().GetService()
+	return cmp.Or(t.GetForService(), t.GetBackup().GetSlot().GetService())
 }
 
 func key(t *skepv1.VolumeTransfer) string { return Owner(t) + "/" + t.GetId() }

@@ -130,3 +130,10 @@ func MayHaveData(s *store.Snapshot, name string) bool {
 		return hasData(c) || c.GetExternal()
 	})
 }
+
+// NodeOf returns the ID of the node with the home of a volume, or else with another copy, and whether there is one.
+func NodeOf(s *store.Snapshot, name string) (nodeID string, exists bool) {
+	r := open(s).get(name)
+	c := cmp.Or(homeOf(r), first(r.GetCopies(), func(c *nodeCopy) bool { return !c.GetLost() }))
+	return c.GetNodeId(), c != nil
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/orch"
@@ -140,13 +141,15 @@ func (d *decision) due(after time.Duration) bool {
 	return !at.After(d.now)
 }
 
-// begin creates the record. A job that gets its schedule while it runs finishes that run.
+// begin creates the record. A job that gets its schedule while it runs finishes that run. In the copy of a stack, a
+// schedule starts paused, because its job could send the mail of the source again.
 func (d *decision) begin() {
 	d.Record = new(skepv1.JobRecord)
 	if !workload.Scheduled(d.job.GetSpec()) {
 		d.Record.Queued = new(skepv1.JobRun)
 		return
 	}
+	d.Record.Paused = stackcopies.OfService(d.State, d.job.GetSpec()) != nil
 	number := d.job.GetJobStatus().GetJobIteration().GetIndex()
 	if previous := d.job.GetPreviousSpec(); previous != nil && !workload.HasRuns(previous) && d.mayRun(number) {
 		started := cmp.Or(d.job.GetJobStatus().GetLastExecution(), timestamppb.New(d.Clock))

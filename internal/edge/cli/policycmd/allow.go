@@ -70,7 +70,10 @@ the allowed features and the services that request them.
 
   # Let them mount a host directory read-only, and use an existing network
   skep allow mount /srv/media:ro --stack shop
-  skep allow network proxy --stack shop`,
+  skep allow network proxy --stack shop
+
+  # Let the previews of pull requests start on the data of shop
+  skep allow backups shop --stack preview`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {

@@ -20,6 +20,7 @@ branch, use one thing that otherwise needs an admin:
   mount PATH[:ro]       bind-mount exactly this host path
   network NAME          use or create a network that is named outside the stack
   volume NAME           use or create a volume that is named outside the stack
+  backups STACK         read all data of another stack, in a copy from skep deploy --data-from
   default-capabilities  add default capabilities with cap_add, although skep defaults drops them
 
 System directories, the data root, paths below a writable grant and the volumes of other teams
@@ -57,7 +58,8 @@ func stackGrantOf(line *skepv1.ChangeConsentsRequest) (*skepv1.StackGrant, error
 	}
 	switch {
 	case len(words) != 2 || !isGrantKind(words[0]):
-		return nil, errors.New("name one grant, and nothing else: mount PATH[:ro], network NAME, volume NAME or default-capabilities")
+		return nil, errors.New("name one grant, and nothing else: " +
+			"mount PATH[:ro], network NAME, volume NAME, backups STACK or default-capabilities")
 	case line.GetStack() == "":
 		return nil, fmt.Errorf("%s is granted to one stack: name it with --stack", strings.TrimSpace(strings.Join(words, " ")))
 	case line.GetWarn():

@@ -3,6 +3,7 @@ package servicecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -38,11 +39,17 @@ func deployCommand(a *cmdutil.App) *cobra.Command {
 	var detach bool
 	c := &cobra.Command{
 		Use:   "deploy [FILE…]",
-		Short: "Create or update a stack from compose files",
+		Short: "Create or update a stack from compose files, or a staging copy of one",
 		Long: `Create a stack from compose files, or update it. Several files are merged in order. Without a file, the
 command reads those in COMPOSE_FILE, or else compose.yaml in the current directory or above. Variables come
 from the environment, from skep env, and from the file .env beside the first compose file. A secret whose
 file or variable is missing keeps the value that the swarm has.
+
+For staging or the preview of a pull request, deploy the same files with another --name. With --data-from,
+the new stack starts on the newest backups of the stack that you name, and never writes to its data: its
+writable directories and all volumes become volumes of the copy, also in later deployments. Repeating the
+command keeps the copy's data. The copy gets no variables or secrets of its source, its schedules start
+paused, and only its own labels give it backups. skep rm STACK --purge removes it with its data.
 
 The stack gets the names and labels that docker stack deploy gives it, so that either tool can update
 and remove what the other deployed. If a file has a key that a swarm does not support, the command names
@@ -110,6 +117,9 @@ promotion is due at least a minute before the timeout.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy compose.yaml
 
+  # Make a staging copy or a preview with the data of the stack shop
+  skep deploy --name staging --data-from shop compose.yaml
+
   # Deploy a project that mounts ./nginx.conf and ./data
   skep deploy --copy-files compose.yaml
 
@@ -129,6 +139,9 @@ promotion is due at least a minute before the timeout.`,
 		Annotations: map[string]string{cmdutil.InterruptGrace: (deploy.CancelTimeout + time.Second).String()},
 		RunE: func(c *cobra.Command, given []string) error {
 			o.compose.Files, o.compose.Env = append(o.compose.Files, given...), a.Environ()
+			if c.Flags().Changed("data-from") && o.DataFrom == "" { // as from an unset variable
+				return errors.New("--data-from needs the name of a stack: `skep ls` lists the stacks")
+			}
 			o.NoCopyFiles = c.Flags().Changed("copy-files") && !o.CopyFiles
 			o.Waits = o.Waits && !detach && !o.DryRun
 			o.Timeout = cmdutil.ExplicitTimeout(c, o.Timeout)
@@ -140,6 +153,7 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().BoolVarP(&o.Waits, "wait", "w", true, "wait until all tasks run, and fail if they do not")
 	c.Flags().StringVar(&o.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
+	c.Flags().StringVar(&o.DataFrom, "data-from", "", "start a new stack, such as staging or a preview, on the newest backups of this stack")
 	c.Flags().StringVarP(&o.Message, "message", "m", "", "line to record in the history (default: the git commit of the file's directory)")
 	c.Flags().BoolVar(&o.CopyFiles, "copy-files", false,
 		"copy the files that services mount from the project, and keep its data directories in volumes; the stack remembers this")

@@ -85,6 +85,8 @@ hosts:
     team: shop
     new-per-week: 20
 grants:
+  - stack: preview
+    backups: shop
   - stack: shop
     default-capabilities: true
   - stack: shop
