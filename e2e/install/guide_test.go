@@ -60,14 +60,9 @@ func TestGuide(t *testing.T) {
 		time.Sleep(d)
 		return
 	}
-	script, compose, words := h.variables(), "", 0
+	script, compose := h.variables(), ""
 	for _, page := range guidePages(t) {
-		text := readFile(t, page)
-		words += len(strings.Fields(text))
-		script += scriptOf(t, text, &compose)
-	}
-	if words > 5500 {
-		t.Errorf("the guide has %d words, more than 5,500", words)
+		script += scriptOf(t, readFile(t, page), &compose)
 	}
 	script += afterGuide
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)

@@ -58,6 +58,9 @@ func TestPurge(t *testing.T) {
 	if out, err := shop.Skep(t, "", "rm", "shop", "--purge"); err == nil || !strings.Contains(out, "--yes") {
 		t.Errorf("a purge from a script: %v", harness.Unexpected(out, err))
 	}
+	if out, err := shop.Skep(t, "", "rm", "SHOP", "--purge", "--yes"); err == nil || !strings.Contains(out, "skep rm shop --purge") {
+		t.Errorf("a purge in other letters: %v", harness.Unexpected(out, err))
+	}
 	want("service", "shop_app shop_eu_app")
 
 	shop.Must(t, "", "rm shop --purge --yes", "removed volume shop_data", "purged stack shop")
@@ -73,9 +76,11 @@ func TestPurge(t *testing.T) {
 	t.Log("a stack that was removed before")
 	neighbour.Must(t, "", "env set shop_eu MODE=eu")
 	neighbour.Must(t, "", "rm shop_eu", "volume shop_eu_data stays", "its variables stay: MODE", "skep rm shop_eu --purge")
-	shop.Must(t, "", "rm shop --purge --yes")
-	want("volume", "shop_eu_data shop_given")
+	shop.Must(t, "", "rm shop --purge --yes", "a removed service of another stack has used it")
+	want("volume", "shop_common shop_eu_data shop_given")
 	neighbour.Must(t, "", "rm shop_eu --purge --yes")
+	want("volume", "shop_common shop_given")
+	shop.Must(t, "", "rm shop --purge --yes")
 	want("volume", "shop_given")
 	if out, err := shop.Skep(t, "", "rm", "shop_eu", "--purge", "--yes"); err == nil || !strings.Contains(out, "there is no stack") {
 		t.Errorf("a second purge: %v", harness.Unexpected(out, err))

@@ -74,8 +74,7 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 		return err
 	}
 	person := wire.PrincipalOf(ctx)
-	isByHand := person.GetDeployment() == "" && !admission.IsRestoring(ctx)
-	if err := guardRemovedStacks(tx, author, isByHand); err != nil {
+	if err := guardRemovedStacks(ctx, tx, author); err != nil {
 		return err
 	}
 	deployment, err := deployments.Record(tx, rand.Reader, deployments.Write{

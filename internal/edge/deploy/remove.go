@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -109,6 +110,16 @@ func (o Object) remove(ctx context.Context, d *client.Client) (err error) {
 	default:
 		_, err = d.NetworkRemove(ctx, o.ID, client.NetworkRemoveOptions{})
 	}
+	return err
+}
+
+// PauseGit pauses the git connection of a stack that is about to be removed, if it has one. Removing the last service
+// does that too, but a stack may have none yet.
+func PauseGit(ctx context.Context, api *skepclient.Client, stack string, contents *skepv1.StackContents) error {
+	if !contents.GetHasGitConnection() {
+		return nil
+	}
+	_, err := api.ControlGit(ctx, &skepv1.ControlGitRequest{Stack: stack, Action: skepv1.ControlGitRequest_PAUSE})
 	return err
 }
 

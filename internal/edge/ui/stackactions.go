@@ -131,7 +131,7 @@ func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, er
 	}
 	slices.Sort(ids)
 	p.Lines, p.Seen = append(p.Lines, planfmt.Line{Text: "volumes are kept, with their data"}), fmt.Sprint(ids)
-	contents, _ := c.skep.GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: name}) // it only adds lines
+	contents, _ := c.skep.GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: name}) // a removal must work without them
 	for _, text := range deploy.DescribeKept(name, contents) {
 		p.Lines = append(p.Lines, planfmt.Line{Text: text})
 	}
@@ -139,6 +139,9 @@ func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, er
 		"and the removed secrets cannot be recovered."
 	if confirmation == name {
 		p.Apply = func(ctx context.Context) (string, error) {
+			if err := deploy.PauseGit(ctx, c.skep, name, contents); err != nil {
+				return "", err
+			}
 			// Closing the page must not leave half a stack.
 			if err := deploy.Remove(context.WithoutCancel(ctx), c.Client, name, objects, func(string, ...any) {}); err != nil {
 				return "", err

@@ -40,7 +40,6 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 		r.ServiceId, r.Requester = jobID, ""
 		setSafeguards(r, req.RollsBack, req.Protect)
 		r.PlanRequest, r.Paused = r.GetPlanRequest()+1, r.GetPaused() || req.GetPause()
-		r.StackRemoved = false // the plan must be possible; it stays paused
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})
 	if err != nil {

@@ -68,7 +68,7 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 		}
 		return nil
 	case action == skepv1.ControlGitRequest_PAUSE:
-		r.Paused = true
+		gitsource.Pause(s, r)
 		return nil
 	case action == skepv1.ControlGitRequest_RESUME:
 		gitsource.Resume(r)

@@ -43,14 +43,17 @@ func TestRemovedStackStaysRemoved(t *testing.T) {
 	if err != nil || !s.record().GetPaused() {
 		t.Fatalf("not paused after the removal: %v", err)
 	}
-	_, err = create(job, "shop_web")
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "stack shop was removed: to deploy it again, run `skep git resume shop`")
+	deployment := wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "task skep-git_shop.1.abc", Deployment: "d1"})
+	_, err = create(deployment, "shop_web")
+	fixture.WantStatus(t, err, codes.FailedPrecondition, "stack shop was removed or paused: to deploy it, run `skep git resume shop`")
 
 	_, err = s.git.ControlGit(t.Context(), &skepv1.ControlGitRequest{Stack: "shop", Action: skepv1.ControlGitRequest_RESUME})
-	if r := s.record(); err != nil || r.GetPaused() || r.GetForcedSync() == 0 {
+	if r := s.record(); err != nil || r.GetPaused() || r.GetStackRemoved() || r.GetForcedSync() == 0 {
 		t.Fatalf("after resuming: %v, %v", r, err)
 	}
-	if _, err := create(job, "shop_web"); err != nil {
-		t.Error(err)
-	}
+
+	_, err = s.git.ControlGit(t.Context(), &skepv1.ControlGitRequest{Stack: "shop", Action: skepv1.ControlGitRequest_PAUSE})
+	fixture.WantStatus(t, err, codes.OK, "")
+	_, err = create(deployment, "shop_web") // a first deployment that was under way
+	fixture.WantStatus(t, err, codes.FailedPrecondition, "stack shop was removed or paused…")
 }

@@ -4,12 +4,14 @@ package stacks
 
 import (
 	"context"
+	"crypto/rand"
 	"maps"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backup/restores"
@@ -42,7 +44,28 @@ func check(ctx context.Context, s *store.Snapshot, stack string) error {
 	if !stackname.Valid(stack + "_x") { // as the name of a service begins
 		return model.Invalidf("%.80q is not a valid name of a stack: `skep ls` lists all services", stack)
 	}
-	return scope.CheckStack(ctx, s, stack)
+	if err := scope.CheckStack(ctx, s, stack); err != nil {
+		return err
+	}
+	return checkSpelling(s, stack)
+}
+
+// checkSpelling refuses a name that differs in case from the stack's. The records ignore case, and the filters by which
+// the client finds services and secrets do not, so it would delete only half of the stack.
+func checkSpelling(s *store.Snapshot, stack string) error {
+	var spelled string
+	for _, table := range []model.Table{model.Services, model.Secrets} {
+		for object := range s.OfStack(table, stack) {
+			spelled = stackname.FromLabel(model.AnnotationsOf(object))
+			if spelled == stack {
+				return nil
+			}
+		}
+	}
+	if spelled == "" {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "stack %s is spelled %s: to delete it, run `skep rm %[2]s --purge`", stack, spelled)
 }
 
 // GetStackContents implements skepv1.StacksServer.
@@ -110,6 +133,9 @@ func (o *Server) ForgetStack(ctx context.Context, req *skepv1.ForgetStackRequest
 			return model.Errorf(model.Precondition, "stack %s is being deployed again, so its variables are kept: "+
 				"when that has ended, repeat `skep rm %[1]s --purge`", stack)
 		}
+		if err := stackvariables.RemoveAll(ctx, tx, rand.Reader, stack); err != nil {
+			return err
+		}
 		for _, r := range recordsOf(s, stack) {
 			if err := tx.Remove(model.Resources, r.GetId()); err != nil {
 				return err
@@ -118,6 +144,12 @@ func (o *Server) ForgetStack(ctx context.Context, req *skepv1.ForgetStackRequest
 		return restores.ForgetCopy(tx, stack)
 	})
 	return new(skepv1.ForgetStackResponse), wire.ToStatus(err)
+}
+
+// isKnown reports whether a stack has services, or may be deployed again from what the swarm has of it.
+func isKnown(s *store.Snapshot, stack string) bool {
+	hasVariables := len(variables.Records().Get(s, stack).GetValues()) > 0
+	return isDeployed(s, stack) || hasVariables || gitsource.Records().Get(s, stack) != nil
 }
 
 // isDeployed reports whether a stack has a service, or a deployment that may still create one.
@@ -132,12 +164,11 @@ func isDeployed(s *store.Snapshot, stack string) bool {
 // forgottenKinds are those of the records that are named KIND/STACK, and go when a stack is purged.
 func forgottenKinds() []string {
 	return []string{
-		model.VariablesKind, model.ImportedProjectKind, model.DeploymentHistoryKind, model.EndedDeploymentsKind, model.DeploymentKind,
-		model.MaintenanceKind,
+		model.ImportedProjectKind, model.DeploymentHistoryKind, model.EndedDeploymentsKind, model.DeploymentKind, model.MaintenanceKind,
 	}
 }
 
-// recordsOf returns what ForgetStack deletes.
+// recordsOf returns what ForgetStack deletes, apart from the variables.
 func recordsOf(s *store.Snapshot, stack string) []*api.Resource {
 	var list []*api.Resource
 	for _, kind := range forgottenKinds() {

@@ -28,10 +28,10 @@ func (o *Server) volumesOf(ctx context.Context, s *store.Snapshot, stack string)
 	if err != nil {
 		return nil, err
 	}
-	candidates := volumes.ListOfStack(s, stack)
+	candidates := volumes.ListOfStack(s, stack, func(other string) bool { return isKnown(s, other) })
 	isOutside := func(v volumes.OfStack) bool { return user != nil && !user.Scope.Holds(v.Name) }
 	deletable := slices.DeleteFunc(slices.Clone(candidates), func(v volumes.OfStack) bool {
-		return isOutside(v) || v.IsUsedElsewhere || v.HasDriverOptions
+		return isOutside(v) || whyKeptByUse(v) != ""
 	})
 	found, err := o.describe(ctx, deletable)
 	if err != nil {
@@ -41,25 +41,38 @@ func (o *Server) volumesOf(ctx context.Context, s *store.Snapshot, stack string)
 	for _, v := range candidates {
 		described := summarize(v, found[v.Name])
 		described.KeptBecause = whyKept(v, found[v.Name], stack)
-		if isOutside(v) {
-			described = &skepv1.StackVolume{Name: v.Name, Bytes: -1, KeptBecause: "it is outside your scope"}
-		}
-		if v.IsUsed || described.GetKeptBecause() == "" { // the others only have a similar name
+		switch {
+		case isOutside(v) && v.IsMounted: // the caller sees its name in the spec
+			list = append(list, &skepv1.StackVolume{Name: v.Name, Bytes: -1, KeptBecause: "it is outside your scope"})
+		case isOutside(v):
+		case v.IsUsed || described.GetKeptBecause() == "": // the others only have a similar name
 			list = append(list, described)
 		}
 	}
 	return append(list, clusterVolumesOf(s, stack)...), nil
 }
 
-// whyKept returns why a volume is not a stack's own to delete, or "". copies are as their nodes describe them.
-func whyKept(v volumes.OfStack, copies []*skepv1.NodeVolume, stack string) string {
+// whyKeptByUse is the part of whyKept that needs no answer of a node.
+func whyKeptByUse(v volumes.OfStack) string {
 	switch {
-	case v.IsUsedElsewhere:
+	case v.IsMountedElsewhere:
 		return "a service outside the stack uses it"
+	case v.IsUsedElsewhere:
+		return "a removed service of another stack has used it"
 	case v.HasDriverOptions:
 		return "its data is not on a node's disk"
+	case v.IsMounted && !v.IsDeclared:
+		return "it is external"
 	}
-	isOwn := v.IsDeclared
+	return ""
+}
+
+// whyKept returns why a volume is not a stack's own to delete, or "". copies are as their nodes describe them.
+func whyKept(v volumes.OfStack, copies []*skepv1.NodeVolume, stack string) string {
+	if why := whyKeptByUse(v); why != "" {
+		return why
+	}
+	isOwn := v.IsDeclared && stackname.Contains(stack, v.Name) // one with a name of its own may have existed before the stack
 	for _, c := range copies {
 		switch creator := c.GetLabels()[stackname.Label]; {
 		case c.GetDriver() != "local":

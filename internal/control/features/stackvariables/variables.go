@@ -5,6 +5,8 @@ package stackvariables
 import (
 	"context"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -104,6 +106,29 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
+}
+
+// RemoveAll removes the variables of a stack, with their previous values. Where an operator removes an admin's value,
+// that fact stays, as it does for a single variable.
+func RemoveAll(ctx context.Context, tx *store.Tx, random io.Reader, stack string) error {
+	s := tx.Snapshot()
+	before := variables.Records().Get(s, stack)
+	if before == nil {
+		return nil
+	}
+	author, err := authorOf(ctx, s)
+	if err != nil {
+		return err
+	}
+	req := &skepv1.SetVariablesRequest{Stack: stack, Remove: slices.Collect(maps.Keys(before.GetValues()))}
+	after, _, err := variables.Change(before, req, author, variables.Usage{})
+	switch {
+	case err != nil:
+		return err
+	case author.GetAdmin() || len(after.GetAuthors()) == 0:
+		return tx.Remove(model.Resources, variables.Records().Resource(s, stack).GetId())
+	}
+	return variables.Records().Put(tx, random, stack, &skepv1.StackVariables{Stack: stack, Authors: after.GetAuthors()})
 }
 
 // put stores the variables of a stack. If they may have grown, it checks the limit of the team, and gives up the

@@ -28,9 +28,20 @@ func NoteRemoval(tx *store.Tx, random io.Reader, removed *api.Service, who strin
 func CheckCreation(s *store.Snapshot, created *api.Service, who string) error {
 	stack := stackname.OfService(created.GetSpec().GetAnnotations())
 	if r := Records().Get(s, stack); r.GetStackRemoved() && IsOfJob(who, r.GetSource().GetStack()) {
-		return model.Errorf(model.Precondition, "stack %s was removed: to deploy it again, run `skep git resume %[1]s`", stack)
+		return model.Errorf(model.Precondition, "stack %s was removed or paused: to deploy it, run `skep git resume %[1]s`", stack)
 	}
 	return nil
+}
+
+// Pause stops following the branch. If the stack has no services, a first deployment that is under way creates none.
+func Pause(s *store.Snapshot, r *skepv1.GitRecord) {
+	r.Paused = true
+	r.StackRemoved = r.GetStackRemoved() || !hasServices(s, r.GetSource().GetStack())
+}
+
+// IsRemoved reports whether a connection is paused for a stack that has no services.
+func IsRemoved(s *store.Snapshot, r *skepv1.GitRecord) bool {
+	return r.GetStackRemoved() && !hasServices(s, r.GetSource().GetStack())
 }
 
 // Resume ends a pause. If the stack was removed, it requests a deployment of the newest commit, new or not.

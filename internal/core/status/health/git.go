@@ -109,8 +109,8 @@ func gitNotes(e *evaluation) (notes []*skepv1.Problem) {
 		case r.GetPaused():
 			note.Code, note.Command = problemcode.GitPaused, "skep git resume "+stack
 			note.Text = "stack " + stack + " does not follow its branch: it is paused"
-			if r.GetStackRemoved() {
-				note.Text += ", because it was removed. Resuming deploys it again, and `skep git rm " + stack + "` disconnects it"
+			if gitsource.IsRemoved(e.State, r) {
+				note.Text += ", and has no services. Resuming deploys it, and `skep git rm " + stack + "` disconnects it"
 			}
 		case status.GetBlockedBy() != "":
 			note.Text = "stack " + stack + ": " + gitsource.Blocked(stack, status)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -20,14 +21,17 @@ type OfStack struct {
 	HasDriverOptions bool
 	// IsDeclared is set if a service of the stack mounts it as a volume that the stack creates, and not as an external one.
 	IsDeclared bool
+	// IsMounted is set if a service of the stack mounts it in any way.
+	IsMounted bool
 	// IsUsed is set if a service of the stack mounts it or has mounted it.
 	IsUsed bool
-	// IsUsedElsewhere is set if that holds for a service of another stack, or of none.
-	IsUsedElsewhere bool
+	// IsMountedElsewhere and IsUsedElsewhere say the same of the services of other stacks, and of none.
+	IsMountedElsewhere, IsUsedElsewhere bool
 }
 
-// ListOfStack returns the volumes that a stack may own, by name. s must have the whole swarm.
-func ListOfStack(s *store.Snapshot, stack string) []OfStack {
+// ListOfStack returns the volumes that a stack may own, by name. s must have the whole swarm. isKnown reports
+// whether the swarm still has anything of a stack.
+func ListOfStack(s *store.Snapshot, stack string, isKnown func(stack string) bool) []OfStack {
 	rs, byName := open(s), map[string]*OfStack{}
 	for _, r := range rs.all() {
 		for _, c := range r.GetCopies() {
@@ -41,15 +45,17 @@ func ListOfStack(s *store.Snapshot, stack string) []OfStack {
 				v.Copies = append(v.Copies, rs.listed(s, r, c))
 			}
 			for _, u := range r.GetUsers() {
-				isOwn := belongsTo(s, u.GetService(), stack)
+				isOwn := belongsTo(s, u.GetService(), stack, isKnown)
 				v.IsUsed = v.IsUsed || isOwn
 				v.IsUsedElsewhere = v.IsUsedElsewhere || !isOwn && !u.GetUnmounted()
 			}
 		}
 	}
 	var list []OfStack
+	services := slices.Collect(s.ServicesOfStack(stack))
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		if v := byName[name]; v.IsUsed || stackname.Contains(stack, name) {
+		mountsIt := func(service *api.Service) bool { return rs.mayMount(service, name) } // a global service is no consumer
+		if v := byName[name]; v.IsUsed || stackname.Contains(stack, name) || slices.ContainsFunc(services, mountsIt) {
 			rs.addMounts(v, stack)
 			list = append(list, *v)
 		}
@@ -57,12 +63,14 @@ func ListOfStack(s *store.Snapshot, stack string) []OfStack {
 	return list
 }
 
-// belongsTo reports whether a service is in a stack. Only the name of a removed service is known.
-func belongsTo(s *store.Snapshot, service, stack string) bool {
+// belongsTo reports whether a service is in a stack. Of a removed service only the name is left, which goes to
+// the longest stack that is known.
+func belongsTo(s *store.Snapshot, service, stack string, isKnown func(stack string) bool) bool {
 	if current := s.Service(s.IDByName(model.Services, service)); current != nil {
 		return stackname.Same(stackname.FromLabel(current.GetSpec().GetAnnotations()), stack)
 	}
-	return stackname.Contains(stack, service)
+	isCloser := func(other string) bool { return len(other) > len(stack) && isKnown(other) }
+	return stackname.Contains(stack, service) && !slices.ContainsFunc(stackname.Candidates(service), isCloser)
 }
 
 // addMounts completes a volume from the specs of the services, which may not have started yet.
@@ -72,10 +80,10 @@ func (rs *recordSet) addMounts(v *OfStack, stack string) {
 			continue
 		}
 		if !stackname.Same(stackname.FromLabel(service.GetSpec().GetAnnotations()), stack) {
-			v.IsUsedElsewhere = true
+			v.IsMountedElsewhere, v.IsUsedElsewhere = true, true
 			continue
 		}
-		v.IsUsed = true
+		v.IsMounted, v.IsUsed = true, true
 		for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
 			if rs.mounts(service, m, v.Name) && stackname.Same(m.GetVolumeOptions().GetLabels()[stackname.Label], stack) {
 				v.IsDeclared = true

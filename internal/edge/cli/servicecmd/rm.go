@@ -108,8 +108,11 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	}
 	// A removal must also work while the swarm cannot describe the rest, as during an upgrade.
 	contents, _ := skepclient.New(d).GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: stack})
-	if len(objects) == 0 {
-		return r, noStack(ctx, d, stack, contents.GetHasRecords() || contents.GetHasGitConnection())
+	if len(objects) == 0 && !contents.GetHasGitConnection() {
+		return r, noStack(ctx, d, stack, hasRemains(contents))
+	}
+	if err := deploy.PauseGit(ctx, skepclient.New(d), stack, contents); err != nil {
+		return r, err
 	}
 	kept := describeData(ctx, a, d, servicesAmong(objects)...)
 	if err := deploy.Remove(ctx, d, stack, objects, a.Infof); err != nil {
@@ -121,6 +124,11 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 		a.Infof("`skep rm %s --purge` deletes its volumes, variables and secrets", stack)
 	}
 	return r, nil
+}
+
+// hasRemains reports whether the swarm has records of a stack.
+func hasRemains(contents *skepv1.StackContents) bool {
+	return len(contents.GetVariables()) > 0 || contents.GetHasRecords() || contents.GetHasGitConnection()
 }
 
 func servicesAmong(objects []deploy.Object) (names []string) {

@@ -69,7 +69,7 @@ func planPurge(ctx context.Context, d *client.Client, stack string) (*purge, err
 	if err != nil {
 		return nil, err
 	}
-	if len(all)+len(p.ownVolumes()) == 0 && !p.contents.GetHasRecords() && !p.contents.GetHasGitConnection() {
+	if len(all)+len(p.ownVolumes()) == 0 && !hasRemains(p.contents) {
 		return nil, noStack(ctx, d, stack, false)
 	}
 	p.objects, p.shared = deploy.ForPurge(all, p.contents.GetUsedElsewhere())
@@ -197,14 +197,10 @@ func (p *purge) run(ctx context.Context, a *cmdutil.App, d *client.Client, timeo
 	return nil
 }
 
-// stopGit deletes or pauses the stack's git connection. A stack without services has not paused it by itself.
+// stopGit deletes or pauses the stack's git connection.
 func (p *purge) stopGit(ctx context.Context, a *cmdutil.App, api *skepclient.Client) error {
-	if !p.contents.GetHasGitConnection() {
-		return nil
-	}
-	if !p.isAdmin {
-		_, err := api.ControlGit(ctx, &skepv1.ControlGitRequest{Stack: p.stack, Action: skepv1.ControlGitRequest_PAUSE})
-		return err
+	if !p.isAdmin || !p.contents.GetHasGitConnection() {
+		return deploy.PauseGit(ctx, api, p.stack, p.contents)
 	}
 	if _, err := api.RemoveGit(ctx, p.stack); err != nil {
 		return err
