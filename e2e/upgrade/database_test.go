@@ -37,7 +37,8 @@ services:
 volumes: {data: {}}
 `
 
-// databaseScenario checks that no write fails and no row is lost, and that the backup of the previous release restores.
+// databaseScenario checks that no write fails and no row is lost, and that the backup of the previous release restores,
+// also into a copy of the stack.
 func databaseScenario(t *testing.T, s *servers) scenario {
 	images := strings.TrimSpace(harness.Run(t, "../../tools/shop-images.sh"))
 	for _, node := range []string{"w1", "m1"} {
@@ -55,11 +56,11 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 		t.Helper()
 		return number(t, s.ExecInTask(t, "m1", "ledger_writer", "tail", "-n1", "/tmp/stored"))
 	}
-	rowsUpTo := func(t *testing.T, id int) int {
+	rowsUpTo := func(t *testing.T, service string, id int) int {
 		t.Helper()
 		query := fmt.Sprint("SELECT count(*) FROM entries WHERE id <= ", id)
 		script := "until pg_isready -q; do sleep 0.1; done; psql -At ledger -c '" + query + "'"
-		return number(t, s.ExecInTask(t, "m1", "ledger_db", "sh", "-c", script))
+		return number(t, s.ExecInTask(t, "m1", service, "sh", "-c", script))
 	}
 	afterBackup := lastStored(t)
 
@@ -69,17 +70,25 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 			t.Errorf("writes have failed:\n%s", failures)
 		}
 		last := lastStored(t)
-		rows := rowsUpTo(t, last)
+		rows := rowsUpTo(t, "ledger_db", last)
 		t.Logf("%d rows, %d of them before the upgrade", rows, afterBackup)
 		if rows != last || last < afterBackup+10 {
 			t.Errorf("the database has %d of %d rows, and had %d before the upgrade", rows, last, afterBackup)
 		}
 
-		project.Sh(t, "skep scale ledger_writer=0; skep backup now --state-only; skep volume restore ledger_data")
-		restored := rowsUpTo(t, last)
-		if restored == 0 || restored > afterBackup+1 {
-			t.Errorf("the restored database has %d rows, want those of the backup: at most %d", restored, afterBackup+1)
+		wantBackup := func(service string) {
+			t.Helper()
+			restored := rowsUpTo(t, service, last)
+			if restored == 0 || restored > afterBackup+1 {
+				t.Errorf("%s has %d rows, want those of the backup: at most %d", service, restored, afterBackup+1)
+			}
 		}
+		project.Sh(t, "skep deploy --name trial --data-from ledger --resolve-image never --wait")
+		wantBackup("trial_db")
+		project.Want(t, "skep rm trial --purge --yes", "removed volume trial_data")
+
+		project.Sh(t, "skep scale ledger_writer=0; skep backup now --state-only; skep volume restore ledger_data")
+		wantBackup("ledger_db")
 	}}
 }
 

@@ -30,7 +30,7 @@ func stackScenario(t *testing.T, s *servers) scenario {
 
 	halfway := func(t *testing.T) {
 		onM2 := "SKEP_HOST=unix://" + s.Node(t, "m2").Socket + " "
-		for _, write := range []string{"skep env set desk GREETING=refused", deploy} {
+		for _, write := range []string{"skep env set desk GREETING=refused", "skep maintenance on desk", deploy} {
 			out := project.WantFailure(t, onM2+write, "upgrade")
 			if strings.Count(out, "m1") != 1 || strings.Count(out, "m3") != 1 {
 				t.Errorf("%s does not name the managers m1 and m3 in one error:\n%s", write, out)
@@ -51,6 +51,11 @@ func stackScenario(t *testing.T, s *servers) scenario {
 		wantSameTasks(t, s.Swarm, tasks, "desk_web")
 		project.Want(t, showContent, "second copied secret")
 		project.Want(t, "skep rollback desk; "+showContent, "first copied secret")
+		project.Want(t, "skep rm desk --purge --yes", "purged stack desk")
+		left := project.Sh(t, "skep env ls; skep secret ls; skep volume ls")
+		if strings.Contains(left, "desk") {
+			t.Errorf("after the purge:\n%s", left)
+		}
 	}
 	return scenario{name: "stack", halfway: halfway, upgraded: upgraded}
 }
