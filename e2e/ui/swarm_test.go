@@ -138,6 +138,8 @@ func TestBrowser(t *testing.T) {
 		})
 		b.tabTo(t, "plan-apply")
 		b.do(t, chromedp.KeyEvent(kb.Enter))
+		// The page may show the change before the dialog has its answer, and leaving an open dialog asks for consent.
+		b.do(t, chromedp.WaitNotPresent(chromedp.ID("plan-apply")))
 		b.shows(t, 30*time.Second, "3 / 3")
 	})
 	t.Run("stacks", func(t *testing.T) { browseStack(t, b, base) })
