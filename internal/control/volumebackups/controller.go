@@ -208,7 +208,8 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 		update := func(s *store.Snapshot, stored *skepv1.BackupStatus) bool {
 			isRequestNew := stored.GetBackupsRequested() != status.GetBackupsRequested()
 			isIdle := backups.Idle(stored, isBackedUp || hasSchedule(s, slots, stored) || isRequestNew)
-			return backups.MarkRemoved(s, stored, t.cfg.Clock()) || isIdle
+			hasNewStack := noteStack(s, stored)
+			return backups.MarkRemoved(s, stored, t.cfg.Clock()) || isIdle || hasNewStack
 		}
 		switch {
 		case t.running(series.Path()), t.running(testKey(series)):

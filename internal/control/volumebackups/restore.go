@@ -33,6 +33,8 @@ type restoration struct {
 	locator  *skepv1.BackupLocator
 	listings []*listing
 	warnings []string
+	// preferred are the IDs of the backups that the restore of a stack takes instead of newer ones.
+	preferred []string
 }
 
 func checkRequest(req *skepv1.RestoreVolumeRequest) error {
@@ -279,6 +281,7 @@ func (r *restoration) search(
 		}
 		found = append(found, l.only(place))
 	}
+	r.dropNewer(found, place)
 	selector := &skepv1.BackupSelector{Name: place, At: asked.GetAt()}
 	l := newest(found, selector, func(*skepv1.VolumeBackup) bool { return true })
 	if l == nil {

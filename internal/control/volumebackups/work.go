@@ -31,7 +31,9 @@ import (
 func (c *Controller) enroll(ctx context.Context, slot backups.Slot) error {
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		slot.Status = slot.Series().Status(tx.Snapshot()) // a user's request may have changed it
-		return backups.Put(tx, c.cfg.Random, slot.Enrolled(c.cfg.Clock()))
+		status := slot.Enrolled(c.cfg.Clock())
+		noteStack(tx.Snapshot(), status)
+		return backups.Put(tx, c.cfg.Random, status)
 	})
 	return err
 }
@@ -93,6 +95,9 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 		return c.edit(tx, slot.Series(), func(status *skepv1.BackupStatus) {
 			if sameLocation(status, slot.Status) && attempts(status, isTest) == attempts(slot.Status, isTest) {
 				status.Suspect = status.GetSuspect() && !isRepaired || mayBeDamaged
+				if !isTest {
+					noteStackBackup(status, slot.Status, result)
+				}
 				backups.Finish(status, slot.Status, work, result)
 			}
 		})

@@ -51,6 +51,9 @@ func (m *Mover) proceed(ctx context.Context, t *skepv1.VolumeTransfer) error {
 		if err := steps[r.t.GetStep()](ctx); err != nil {
 			return err
 		}
+		if err := r.awaitParts(ctx); err != nil {
+			return err
+		}
 		if err := m.update(ctx, func(tx *store.Tx) error { return transfers.Advance(tx, m.cfg.Random, r.t) }); err != nil {
 			return model.Wrap(model.Unavailable, err, "record the step") // it may have been written
 		}

@@ -118,7 +118,7 @@ func isSkipped(t *skepv1.VolumeTransfer, d *skepv1.RestoredDirectory) bool {
 }
 
 // dropSkipped removes the directories that a restore leaves as they are, and returns a warning for each.
-func dropSkipped(t *skepv1.VolumeTransfer) (warnings []string, _ error) {
+func dropSkipped(t *skepv1.VolumeTransfer) (warnings []string) {
 	t.Directories = slices.DeleteFunc(t.Directories, func(d *skepv1.RestoredDirectory) bool {
 		if isSkipped(t, d) {
 			t.Bytes -= min(t.GetBytes(), d.GetBytes())
@@ -127,10 +127,7 @@ func dropSkipped(t *skepv1.VolumeTransfer) (warnings []string, _ error) {
 		}
 		return isSkipped(t, d)
 	})
-	if len(warnings) > 0 && len(t.GetVolumes())+len(t.GetDirectories()) == 0 {
-		return nil, model.Errorf(model.Exists, "there is nothing to restore: %s", strings.Join(warnings, "; "))
-	}
-	return warnings, nil
+	return warnings
 }
 
 // measureBackups sets the sizes of a restore, unless the caller has set that of a backup which it uses whole.

@@ -36,7 +36,21 @@ func volumeRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply, size, othe
 	if t.GetInPlace() { // the disk may have been fuller than that before
 		spare = min(spare, int64(target.GetFreeBytes()/2))
 	}
-	return max(0, free+int64(target.GetFreeBytes())-other), size + spare
+	return max(0, free+int64(target.GetFreeBytes())-other-int64(t.GetGroup().GetReservedBytes())), size + spare
+}
+
+// reservedBytes returns the space that the new copies of some transfers take on the node with an ID, or on any for "".
+func reservedBytes(list []*skepv1.VolumeTransfer, nodeID string) (total uint64) {
+	for _, t := range list {
+		size := t.GetBytes()
+		for _, d := range t.GetDirectories() {
+			size -= min(size, d.GetBytes())
+		}
+		if !t.GetInPlace() && (nodeID == "" || t.GetToNodeId() == nodeID) {
+			total += size
+		}
+	}
+	return total
 }
 
 // checkRoom fails if the disks that take the new copies are too small.

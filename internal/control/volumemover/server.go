@@ -56,8 +56,8 @@ func (m *Mover) withSlot(
 // MoveVolume implements skepv1.TransfersServer.
 func (m *Mover) MoveVolume(ctx context.Context, req *skepv1.MoveVolumeRequest) (*skepv1.VolumeTransfer, error) {
 	return m.withSlot(ctx, req.GetName(), func(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
-		if r := req.GetRate(); r != 0 && (r < minRate || r > 1<<40) {
-			return nil, model.Errorf(model.Invalid, "the rate must be between 100 kB and 1 TB per second")
+		if err := checkRate(req.GetRate()); err != nil {
+			return nil, err
 		}
 		t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, slot)
 		if err != nil {
@@ -66,6 +66,13 @@ func (m *Mover) MoveVolume(ctx context.Context, req *skepv1.MoveVolumeRequest) (
 		t.Rate = req.GetRate()
 		return m.Start(ctx, s, t, req.GetNode(), req.GetDryRun())
 	})
+}
+
+func checkRate(rate uint64) error {
+	if rate != 0 && (rate < minRate || rate > 1<<40) {
+		return model.Errorf(model.Invalid, "the rate must be between 100 kB and 1 TB per second")
+	}
+	return nil
 }
 
 // RevertVolume implements skepv1.TransfersServer.

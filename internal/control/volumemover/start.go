@@ -25,18 +25,13 @@ const defaultRate = 256 << 20
 func (m *Mover) Start(
 	ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, node string, dryRun bool,
 ) (*skepv1.VolumeTransfer, error) {
-	if node != "" {
-		n, err := volumes.NodeNamed(s, node)
-		if err != nil {
-			return nil, err
-		}
-		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
-	}
-	err := m.plan(ctx, s, t, nil, dryRun)
-	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err != nil {
+	if err := setTarget(s, t, node); err != nil {
 		return nil, err
 	}
-	warnings, err := dropSkipped(t)
+	warnings, err := m.check(ctx, s, t, dryRun)
+	if len(warnings) > 0 && len(t.GetVolumes())+len(t.GetDirectories()) == 0 {
+		err = model.Errorf(model.Exists, "there is nothing to restore: %s", strings.Join(warnings, "; "))
+	}
 	if err == nil && !dryRun {
 		err = m.users.Update(ctx, func(tx *store.Tx) error { return transfers.Begin(tx, m.cfg.Random, t) })
 	}
@@ -46,6 +41,27 @@ func (m *Mover) Start(
 	shown := m.forUsers(t)
 	shown.Warnings = warnings
 	return shown, nil
+}
+
+// setTarget sets the target of a transfer to the node with a name, unless that is "".
+func setTarget(s *store.Snapshot, t *skepv1.VolumeTransfer, node string) error {
+	if node == "" {
+		return nil
+	}
+	n, err := volumes.NodeNamed(s, node)
+	if err == nil {
+		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
+	}
+	return err
+}
+
+// check completes the transfer of a user, and returns a warning for each directory that it leaves out.
+func (m *Mover) check(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, dryRun bool) (warnings []string, _ error) {
+	err := m.plan(ctx, s, t, nil, dryRun)
+	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err != nil {
+		return nil, err
+	}
+	return dropSkipped(t), nil
 }
 
 // plan gathers the slots of a transfer and chooses its target. A target that it chooses itself is not in avoid.

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -12,11 +13,23 @@ func pointer(name, advice string) *cobra.Command {
 	return &cobra.Command{Use: name, DisableFlagParsing: true, RunE: func(*cobra.Command, []string) error { return errors.New(advice) }}
 }
 
-// dockerHabits returns hidden commands for what users of docker are likely to type.
-func dockerHabits() (commands []*cobra.Command) {
-	const stacks = "`skep deploy` runs a compose file, `skep ls` lists its services, and `skep rm` removes them"
-	for name, advice := range map[string]string{
-		"compose": stacks, "stack": stacks,
+// addGuesses adds hidden commands for what users of docker and of other platforms are likely to type. Each names the right
+// command, and does nothing else.
+func addGuesses(root *cobra.Command) {
+	const (
+		stacks  = "`skep deploy` runs a compose file, `skep ls` lists its services, and `skep rm` removes them"
+		backups = "`skep volume backups STACK` lists the backups of a stack, a service or a volume"
+		staging = "`skep deploy --name staging --data-from STACK` starts a copy of a stack on its backups"
+	)
+	for words, advice := range map[string]string{
+		"restore": "`skep volume restore NAME` restores the data of a stack, a service or a volume, and `skep backup restore` a lost swarm",
+		"backups": backups, "backup ls": backups,
+		"backup target": "`skep volume target` adds and lists the places for backups",
+		"backup revert": "`skep volume revert NAME` takes back the restore of a stack, a service or a volume",
+		"move":          "`skep volume move STACK --to NODE` moves the data of a stack, with its tasks",
+		"staging":       staging, "clone": staging,
+		"nodes drain": "`skep drain NODE` moves the tasks off a node",
+		"compose":     stacks, "stack": stacks,
 		"service": "the commands for services stand alone, such as `skep ls`, `skep ps`, `skep logs` and `skep scale`",
 		"node":    "`skep nodes` lists the nodes, its subcommands change them, and `skep drain` empties one",
 		"swarm":   "see `skep up`, `skep nodes`, `skep token`, `skep ca` and `skep lock`",
@@ -29,11 +42,12 @@ func dockerHabits() (commands []*cobra.Command) {
 		"config":  "use the key configs of a compose file, or `docker config`",
 		"version": "`skep --version` prints the version of this program, and `skep status` that of the daemon",
 	} {
-		c := pointer(name, fmt.Sprintf("unknown command %q: %s", name, advice))
+		path := strings.Fields(words)
+		parent, _, _ := root.Find(path[:len(path)-1]) // it exists
+		c := pointer(path[len(path)-1], fmt.Sprintf("unknown command %q: %s", words, advice))
 		c.Hidden = true
-		commands = append(commands, c)
+		parent.AddCommand(c)
 	}
-	return commands
 }
 
 // needLinux returns the commands for a node as the client-only program has them: they only say where they work.

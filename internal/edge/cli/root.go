@@ -53,7 +53,14 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
   skep deploy compose.yaml
 
   # Show what runs, what does not, and why
-  skep status`,
+  skep status
+
+  # Restore the database of the stack shop from its last backup, or all of its data
+  skep volume restore shop_db
+  skep volume restore shop
+
+  # Make a staging copy of that stack, with its data
+  skep deploy --name staging --data-from shop`,
 		Version:           env.Version,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -68,9 +75,9 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	node[restart] = servicecmd.RestartCommand(a, node[restart])
 	root.AddCommand(slices.Concat(
 		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a), gitcmd.Commands(a),
-		dockerHabits(),
 		[]*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), httpscmd.MaintenanceCommand(a), plugincmd.Command(a)},
 	)...)
+	addGuesses(root)
 	addAliases(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
 	arrange(root)

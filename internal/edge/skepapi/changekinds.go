@@ -43,6 +43,7 @@ func WrittenKinds() map[string]string {
 	add(model.RolloutKind, "POST services/{id}/pause services/{id}/resume services/{id}/promote")
 	add(model.JobKind, "POST services/{id}/runs services/{id}/runs/cancel")
 	add(model.StackKind, "POST stacks/{name}/return")
+	add(model.StackKind, "POST volumes/stack/backup volumes/stack/restore volumes/stack/move volumes/stack/revert") // they name a stack
 	add(model.DeploymentKind, "DELETE stacks/{name}/deployment")
 	add(model.VariablesKind, "POST variables/{name}", "DELETE stacks/{name}/contents")
 	add(model.GitKind, putGit, "POST git/{name}/control git/{name}/rotate", "DELETE git/{name}")

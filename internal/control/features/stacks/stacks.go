@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/storage/holds"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -175,6 +176,9 @@ func recordsOf(s *store.Snapshot, stack string) []*api.Resource {
 		if r, ok := s.Get(model.Resources, s.IDByName(model.Resources, kind+"/"+stack)).(*api.Resource); ok && r.GetKind() == kind {
 			list = append(list, r)
 		}
+	}
+	if r := holds.Resource(s, holds.OfStack(s, stack)); r != nil { // a new stack of that name must not wait for its restore
+		list = append(list, r)
 	}
 	for _, p := range projectvolumes.OfStack(s, stack) {
 		if len(volumes.ConsumersOf(s, p.GetName())) == 0 { // otherwise it goes with its volume

@@ -9,8 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -33,6 +35,24 @@ func List(s *store.Snapshot) Holds {
 // Get returns a hold, or nil. The caller owns it.
 func Get(s *store.Snapshot, owner, id string) *skepv1.RestoreHold {
 	return records().Get(s.Whole(), owner+"/"+id)
+}
+
+// OfStack returns the hold of the restore or revert of a whole stack, or nil. The caller owns it.
+func OfStack(s *store.Snapshot, stack string) *skepv1.RestoreHold {
+	for _, h := range List(s) {
+		if h.GetStack() != "" && stackname.Same(h.GetStack(), stack) {
+			return h
+		}
+	}
+	return nil
+}
+
+// Resource returns the resource that stores a hold, or nil if that is nil.
+func Resource(s *store.Snapshot, h *skepv1.RestoreHold) *api.Resource {
+	if h == nil {
+		return nil
+	}
+	return records().Resource(s.Whole(), h.GetOwner()+"/"+h.GetId())
 }
 
 // Put stores a hold. It stops no task.

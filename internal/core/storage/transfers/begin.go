@@ -121,7 +121,8 @@ func replaceFailed(tx *store.Tx, t *skepv1.VolumeTransfer) error {
 		if at := other.GetStartedAt().AsTime(); !at.Before(started) {
 			started = at.Add(1)
 		}
-		if len(t.GetSlots()) > 0 && Involves(other, t.GetSlots()[0]) && other.GetStep() == skepv1.VolumeTransfer_FAILED && !other.GetCleanup() {
+		isOver := other.GetStep() == skepv1.VolumeTransfer_FAILED && !other.GetCleanup() && !isNeededByStack(tx.Snapshot(), other, tx.Now())
+		if len(t.GetSlots()) > 0 && Involves(other, t.GetSlots()[0]) && isOver {
 			if err := Remove(tx, other); err != nil {
 				return err
 			}

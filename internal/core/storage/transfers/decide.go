@@ -80,7 +80,8 @@ func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, wh
 	case t.GetCleanup():
 		return whenUp(to, CleanUp)
 	case step == skepv1.VolumeTransfer_FAILED:
-		if at.Clock.Sub(t.GetEndedAt().AsTime()) < keepFailed || t.GetDrain() && Leaving(s, Record(s, t.GetSlots()[0])) {
+		isNeeded := t.GetDrain() && Leaving(s, Record(s, t.GetSlots()[0])) || isNeededByStack(s, t, at.Clock)
+		if at.Clock.Sub(t.GetEndedAt().AsTime()) < keepFailed || isNeeded {
 			return Wait, ""
 		}
 		return Drop, ""
@@ -88,7 +89,7 @@ func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, wh
 		return Wait, ""
 	case t.GetRanAt() == nil:
 		return NoteRunning, ""
-	case at.Clock.Sub(t.GetRanAt().AsTime()) < KeepOld || at.Leading < leadBeforePurge ||
+	case at.Clock.Sub(t.GetRanAt().AsTime()) < KeepOld || at.Leading < leadBeforePurge || isNeededByStack(s, t, at.Clock) ||
 		slices.ContainsFunc(List(s), func(o *skepv1.VolumeTransfer) bool {
 			return o.GetReverts() == t.GetId() && (!Ended(o) || o.GetCleanup())
 		}):

@@ -8,6 +8,7 @@
 // or after a failover until a user deletes it.
 //
 // Restores of directories, and of volumes without room for a second copy, are the exception: see inplace.go.
+// The transfers of a whole stack form a group: see stack.go.
 //
 // The package has no state. Its functions read a snapshot or write to a transaction; control/volumemover calls the nodes.
 package transfers

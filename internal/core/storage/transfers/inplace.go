@@ -131,6 +131,9 @@ func PartialAdvice(t *skepv1.VolumeTransfer) string {
 		name = places[0]
 	}
 	command := fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", printable.Command(name), t.GetBackup().GetSnapshot(), t.GetTo())
+	if t.GetGroup() != nil { // only that also ends the hold of the stack
+		command = "skep volume restore " + t.GetGroup().GetStack()
+	}
 	if t.GetReplace() {
 		command += " --replace"
 	}
@@ -142,7 +145,7 @@ func GiveUpPartial(tx *store.Tx, service string) (places []string, _ error) {
 	s := tx.Snapshot()
 	for _, h := range holds.List(s) {
 		t := records().Get(s.Whole(), h.GetOwner()+"/"+h.GetId())
-		if !h.GetPartial() || !strings.EqualFold(h.GetOwner(), service) || t != nil && !Ended(t) {
+		if !h.GetPartial() || h.GetStack() != "" || !strings.EqualFold(h.GetOwner(), service) || t != nil && !Ended(t) {
 			continue
 		}
 		if err := holds.Remove(tx, h.GetOwner(), h.GetId()); err != nil {

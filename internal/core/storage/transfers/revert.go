@@ -59,6 +59,11 @@ func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, er
 		return nil, model.Errorf(model.NotFound, "%s has no earlier copy: a move or a restore keeps one for a day, on a node of the swarm",
 			volumes.SlotName(slot))
 	}
+	return RevertTo(s, slot, earlier)
+}
+
+// RevertTo returns a transfer of a slot to the old copy of an earlier one, which Retains that.
+func RevertTo(s *store.Snapshot, slot volumes.Slot, earlier *skepv1.VolumeTransfer) (*skepv1.VolumeTransfer, error) {
 	if earlier.GetCleanup() {
 		return nil, model.Errorf(model.Precondition, "node %s has not confirmed the end of the %s yet: try again when it is reachable",
 			earlier.GetFrom(), Title(earlier))

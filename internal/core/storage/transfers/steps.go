@@ -119,9 +119,12 @@ var ErrChanged = &model.Error{Kind: model.Conflict, Text: "the transfer has chan
 func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 	s := tx.Snapshot()
 	t := Reload(s, seen)
-	if !Proceeding(t) || t.GetStep() != seen.GetStep() || Check(s, t) != "" ||
+	if !Proceeding(t) || t.GetStep() != seen.GetStep() || Check(s, t) != "" || AwaitedPart(s, t) != "" ||
 		t.GetStep() == skepv1.VolumeTransfer_COPYING && Obstacle(s, t) != "" {
 		return ErrChanged
+	}
+	if t.GetGroup() != nil {
+		t.Group.Ready = false
 	}
 	var err error
 	switch t.Step++; t.GetStep() { //nolint:exhaustive // the other steps change nothing else
@@ -129,16 +132,19 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 		if HasSource(t) { // services that have started on the volumes meanwhile take part
 			err = Gather(s, t)
 		}
-		err = cmp.Or(err, hold(tx, random, t), holdPlaces(tx, random, t))
+		err = cmp.Or(err, hold(tx, random, t), holdPlaces(tx, random, t), holdStack(tx, random, t))
 	case skepv1.VolumeTransfer_INSTALLING:
 		err = holdPlaces(tx, random, t)
 	case skepv1.VolumeTransfer_DONE:
 		err = commit(tx, random, t)
 	}
-	if err != nil {
+	if err == nil {
+		err = Put(tx, random, t)
+	}
+	if err != nil || !Ended(t) {
 		return err
 	}
-	return Put(tx, random, t)
+	return settleStack(tx, random, t)
 }
 
 func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
@@ -193,7 +199,18 @@ func lastCopy(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 }
 
 // Fail gives a transfer up, unless it has switched or failed already. It refuses if that could delete the last copy.
+// The other parts of a stack's restore or revert fail with it.
 func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why string) error {
+	if !Proceeding(Reload(tx.Snapshot(), seen)) {
+		return nil
+	}
+	if err := fail(tx, random, seen, why); err != nil {
+		return err
+	}
+	return failParts(tx, random, Reload(tx.Snapshot(), seen))
+}
+
+func fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why string) error {
 	t := Reload(tx.Snapshot(), seen)
 	if !Proceeding(t) {
 		return nil
@@ -207,7 +224,10 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 	t.Cleanup = t.GetStep() != skepv1.VolumeTransfer_INSTALLING || !HasSource(t)
 	t.Partial = t.GetStep() == skepv1.VolumeTransfer_INSTALLING && len(Overwritten(t)) > 0
 	t.Step, t.Error, t.Canceled = skepv1.VolumeTransfer_UNDOING, shortError(why), why == Canceled
-	if err := Put(tx, random, t); err != nil || locked {
+	if err := Put(tx, random, t); err != nil {
+		return err
+	}
+	if err := settleStack(tx, random, t); err != nil || locked {
 		return err
 	}
 	return Undone(tx, random, t)
@@ -259,7 +279,7 @@ func Undone(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 // it, so their locks stay until a user chooses a copy.
 func Forget(tx *store.Tx, random io.Reader) error {
 	for _, t := range List(tx.Snapshot()) {
-		if err := cmp.Or(abandonPlaces(tx, random, t), Remove(tx, t)); err != nil {
+		if err := cmp.Or(abandonPlaces(tx, random, t), abandonStack(tx, random, t), Remove(tx, t)); err != nil {
 			return err
 		}
 	}

@@ -19,22 +19,26 @@ import (
 func volumeCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "volume",
-		Short: "List, move, back up and restore the volumes of the swarm",
-		Long: `List, move, back up and restore the volumes of the swarm.
+		Short: "Back up, restore, move and list the data of stacks and services",
+		Long: `Back up, restore, move and list the data of stacks and services, such as a database or uploads.
 
 The swarm records the home of each local volume, and sends the tasks that mount it there. The record
 outlives the services. assign, release and dismiss change only the record: they neither copy nor delete
 data. rm deletes a volume on all nodes. grow and adopt are for cluster volumes.
 
 Where a command takes VOLUME, you can also name its replica, as SERVICE or SERVICE.SLOT. All volumes of
-a replica are moved, backed up and restored together.`,
+a replica are moved, backed up and restored together. Where it takes STACK, it acts on all of its data.`,
 		Example: `  # Where is the data?
   skep volume ls
 
-  # Move it, back it up, restore it
-  skep volume move shop_data --to w2
-  skep volume backup shop_data
-  skep volume restore shop_data`,
+  # Back up a stack, list its backups, and restore all of it, or only its database
+  skep volume backup shop
+  skep volume backups shop
+  skep volume restore shop
+  skep volume restore shop_db
+
+  # Move its data to another node
+  skep volume move shop --to w2`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a), volumeProtectCommand(a))
 	c.AddCommand(volumeRemoveCommand(a), volumeFailoverCommand(a), volumeRecoverCommand(a))

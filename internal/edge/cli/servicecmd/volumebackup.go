@@ -1,7 +1,6 @@
 package servicecmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -23,14 +22,30 @@ const backupTime = "2006-01-02 15:04:05"
 func volumeBackupCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.RequestBackupRequest)
 	c := requestCommand(a, req, &cobra.Command{
-		Use:   "backup VOLUME",
-		Short: "Back up a volume now",
-		Long: `Back up a volume now, with the other data of its replica, and wait for the result. VOLUME may also be a
-service or the path of a directory. The swarm needs a target with --all, or the service the label
-skep.backup, whose settings apply.`,
-		Example: `  skep volume backup shop_data`,
+		Use:   "backup STACK|VOLUME",
+		Short: "Back up a stack or a volume now",
+		Long: `Back up all data of a stack now, or a volume with the other data of its replica, and wait for the result.
+VOLUME may also be a service or the path of a directory. The swarm needs a target with --all, or the
+service the label skep.backup, whose settings apply.
+
+For a stack, the command fails if data that it writes gets no backup, unless that is excluded or dismissed.`,
+		Example: `  skep volume backup shop
+  skep volume backup shop_data`,
 	})
 	c.Flags().BoolVar(&req.AcceptSize, "accept-size", false, "let the earlier backups expire although the data has shrunk")
+	arg, backUpSlot := addStackArgument(c), c.RunE
+	arg.isHarmless = true
+	c.RunE = func(c *cobra.Command, given []string) error {
+		stack, err := arg.resolve(a, given[0])
+		if err != nil {
+			return err
+		}
+		if stack == nil {
+			return backUpSlot(c, given)
+		}
+		detach, _ := c.Flags().GetBool("detach") // it exists
+		return backUpStack(c.Context(), a, &skepv1.RequestStackBackupRequest{Stack: stack.GetStack(), AcceptSize: req.GetAcceptSize()}, detach)
+	}
 	return c
 }
 
@@ -66,26 +81,34 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 		if err != nil {
 			return cmdutil.Unfinished(err, "the "+what+" continues: `skep volume ls` shows its result")
 		}
-		if err := a.PrintResponse(result, nil); err != nil || result.GetError() != "" {
-			outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]
-			return cmp.Or(err, fmt.Errorf("the %s %s: %s", what, outcome, result.GetError()))
+		if err := a.PrintResponse(result, nil); err != nil {
+			return err
 		}
-		if !req.GetTest() {
+		if !req.GetTest() && result.GetError() == "" {
 			defer noteLeftOut(c.Context(), a, asked)
 		}
-		if backups.StoredNothing(result) {
-			return fmt.Errorf("the %s has stored nothing, because none of its data is covered", what)
-		}
-		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), cmdutil.ByteSize(int64(result.GetBytes())))
-		if paused := time.Duration(result.GetPausedMillis()) * time.Millisecond; paused >= time.Second {
-			a.Infof("its containers were paused for %s", paused.Round(time.Second/10))
-		}
-		if result.GetWarning() != "" {
-			a.Infof("warning: %s", result.GetWarning())
-		}
-		return nil
+		return reportResult(a, what, result)
 	}
 	return c
+}
+
+// reportResult prints the result of a backup or a test that has succeeded, and returns that of another as an error.
+func reportResult(a *cmdutil.App, what string, result *skepv1.BackupResult) error {
+	if result.GetError() != "" {
+		outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]
+		return fmt.Errorf("the %s %s: %s", what, outcome, result.GetError())
+	}
+	if backups.StoredNothing(result) {
+		return fmt.Errorf("the %s has stored nothing, because none of its data is covered", what)
+	}
+	a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), cmdutil.ByteSize(int64(result.GetBytes())))
+	if paused := time.Duration(result.GetPausedMillis()) * time.Millisecond; paused >= time.Second {
+		a.Infof("its containers were paused for %s", paused.Round(time.Second/10))
+	}
+	if result.GetWarning() != "" {
+		a.Infof("warning: %s", result.GetWarning())
+	}
+	return nil
 }
 
 // noteLeftOut names the data of a service that its backup has left out.
@@ -113,24 +136,33 @@ func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus
 func volumeBackupsCommand(a *cmdutil.App) *cobra.Command {
 	selector := new(skepv1.BackupSelector)
 	c := &cobra.Command{
-		Use:   "backups VOLUME",
-		Short: "List the backups of a volume",
-		Long: `List the backups of a volume, as its target has them. For a service that this swarm does not know, as
-after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
-		Example: `  skep volume backups shop_data
+		Use:   "backups STACK|VOLUME",
+		Short: "List the backups of a stack or a volume",
+		Long: `List the backups of all data of a stack, or of a volume, as the target has them. For a service that this
+swarm does not know, as after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
+		Example: `  skep volume backups shop
   skep volume backups shop_db --from offsite`,
 		Args: cmdutil.Args(1, 1),
-		RunE: func(c *cobra.Command, given []string) error {
-			selector.Name = given[0]
-			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector),
-				func(r *skepv1.ListVolumeBackupsResponse) error { return printBackups(a, r) })
-		},
+	}
+	arg := addStackArgument(c)
+	arg.isHarmless = true
+	c.RunE = func(c *cobra.Command, given []string) error {
+		stack, err := arg.resolve(a, given[0])
+		if err != nil {
+			return err
+		}
+		if stack != nil {
+			return listStackBackups(c.Context(), a, stack, selector.GetTarget())
+		}
+		selector.Name = given[0]
+		return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector),
+			func(r *skepv1.ListVolumeBackupsResponse) error { return printBackups(a, r) })
 	}
 	addTargetFlag(c, selector)
 	return c
 }
 
-// printBackups prints a list of backups. It names their swarms only if some are from another one.
+// printBackups prints the backups of a slot.
 func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 	if len(r.GetBackups()) == 0 {
 		a.Infof("Target %s has no backups under the name %s. Those of a renamed service are under its former name, "+
@@ -144,12 +176,17 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 	if successor := r.GetBackups()[len(r.GetBackups())-1].GetSuccessor(); successor != "" {
 		defer a.Infof("Later backups of this data are those of %s.", successor)
 	}
+	return printBackupTable(a, r.GetBackups())
+}
+
+// printBackupTable prints a list of backups. It names their swarms only if some are from another one.
+func printBackupTable(a *cmdutil.App, list []*skepv1.VolumeBackup) error {
 	header := []string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}
-	if slices.ContainsFunc(r.GetBackups(), (*skepv1.VolumeBackup).GetForeign) {
+	if slices.ContainsFunc(list, (*skepv1.VolumeBackup).GetForeign) {
 		header = append(header, "SWARM")
 	}
 	var rows [][]string
-	for _, b := range r.GetBackups() {
+	for _, b := range list {
 		swarm := "this"
 		if b.GetForeign() || b.GetSwarm() == "" {
 			swarm = cmdutil.OrDash(fmt.Sprintf("%.12s", b.GetSwarm()))

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,23 +28,26 @@ func volumeMoveCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.MoveVolumeRequest)
 	var rate string
 	var cancel, detach bool
+	var arg *stackArgument
 	c := &cobra.Command{
-		Use:   "move VOLUME [--to NODE]",
-		Short: "Move a volume and its tasks to another node",
+		Use:   "move STACK|VOLUME [--to NODE]",
+		Short: "Move the volumes of a stack, or one volume, to another node",
 		Long: `Move a volume to another node, with the tasks that use it and their other volumes. The data is copied
 while the tasks run. Then they stop, the last changes are copied and verified, and they start on the new
 node. If anything fails before that, they continue on the original node.
 
 The old copy is hidden, and deleted a day later. Until then, skep volume revert returns to it. The move
-belongs to the swarm: it survives Ctrl-C, a leader change and a restart of either daemon.`,
-		Example: `  skep volume move shop_data --plan
+belongs to the swarm: it survives Ctrl-C, a leader change and a restart of either daemon.
+
+A stack needs --to. Its volumes move side by side, and a repeated command moves those that are left. It
+refuses if the stack writes data that cannot move or that another stack mounts, unless --skip names that.`,
+		Example: `  skep volume move shop --to w2
+  skep volume move shop_data --plan
   skep volume move shop_data --to w2 --rate 50MB
   skep volume move shop_data --cancel`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			if req.Name = given[0]; cancel {
-				return cancelTransfer(c.Context(), a, given[0])
-			}
+			req.Name = given[0]
 			if c.Flags().Changed("rate") {
 				bytes, err := units.FromHumanSize(strings.TrimSuffix(rate, "/s"))
 				if err != nil || bytes <= 0 {
@@ -53,9 +55,23 @@ belongs to the swarm: it survives Ctrl-C, a leader change and a restart of eithe
 				}
 				req.Rate = uint64(bytes)
 			}
+			switch stack, err := arg.resolve(a, given[0]); {
+			case err != nil:
+				return err
+			case cancel && stack != nil:
+				return cancelStack(c.Context(), a, stack)
+			case cancel:
+				return cancelTransfer(c.Context(), a, given[0])
+			case stack != nil:
+				whole := &skepv1.MoveStackRequest{
+					Stack: stack.GetStack(), Node: req.GetNode(), Rate: req.GetRate(), DryRun: req.GetDryRun(), Skip: arg.skip,
+				}
+				return runStackTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).MoveStack, whole), false, detach || req.GetDryRun())
+			}
 			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).MoveVolume, req), req.GetDryRun(), detach)
 		},
 	}
+	arg = addStackArgument(c).withSkip("leave a volume, a directory or the data of a service where it is")
 	c.Flags().StringVar(&req.Node, "to", "", "the node to move to (default: the scheduler's choice)")
 	c.Flags().StringVar(&rate, "rate", "", "bytes per second to copy while the tasks run (default 268MB)")
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would move, and change nothing")
@@ -68,30 +84,43 @@ belongs to the swarm: it survives Ctrl-C, a leader change and a restart of eithe
 }
 
 func volumeRevertCommand(a *cmdutil.App) *cobra.Command {
-	var detach bool
+	var detach, yes bool
 	c := &cobra.Command{
-		Use:   "revert VOLUME",
+		Use:   "revert STACK|VOLUME",
 		Short: "Return to the copy that the last move or restore replaced",
 		Long: `Return to the copy that the last move or restore replaced, which is kept for a day. What was written
 since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.
 
 While an earlier restore still has its copy, a second revert goes back to that instead, and so on as far as
 the data from before the first restore. Further reverts return to the copies that these reverts have
-replaced, in the same order.`,
-		Example: `  skep volume revert shop_data`,
-		Args:    cmdutil.Args(1, 1),
-		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.VolumeSelector{Name: given[0]}
-			return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RevertVolume, req), false, detach)
-		},
+replaced, in the same order.
+
+For a stack, the command asks, and takes back the last move or restore of the whole stack, also one that is
+incomplete. It does so only once. Directories have no old copy, so --skip must name those that were restored.`,
+		Example: `  skep volume revert shop
+  skep volume revert shop_data`,
+		Args: cmdutil.Args(1, 1),
 	}
+	arg := addStackArgument(c).withSkip("leave a volume or a directory as it is")
+	c.RunE = func(c *cobra.Command, given []string) error {
+		stack, err := arg.resolve(a, given[0])
+		if err != nil {
+			return err
+		}
+		if stack != nil {
+			return revertStack(c.Context(), a, &skepv1.RevertStackRequest{Stack: stack.GetStack(), Skip: arg.skip}, yes, detach)
+		}
+		req := &skepv1.VolumeSelector{Name: given[0]}
+		return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RevertVolume, req), false, detach)
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "for a stack: do not ask")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
 	return c
 }
 
 func volumeCancelCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "cancel VOLUME",
+	c := &cobra.Command{
+		Use:   "cancel STACK|VOLUME",
 		Short: "Cancel a move, restore, revert, backup or restore test",
 		Long: `Cancel a move, restore or revert that has not completed. The tasks keep their current data. If a restore
 has begun to write in place, they wait until you repeat it.
@@ -100,22 +129,34 @@ If there is none, cancel the backup or restore test that is in progress or was r
 failed, so it is tried again after five minutes or more.`,
 		Example: `  skep volume cancel shop_data`,
 		Args:    cmdutil.Args(1, 1),
-		RunE: func(c *cobra.Command, given []string) error {
-			err := cancelTransfer(c.Context(), a, given[0])
-			if !notFound(err) {
-				return err
-			}
-			req := &skepv1.CancelBackupRequest{Name: given[0]}
-			other := cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).CancelBackup, req), func(r *skepv1.CancelBackupResponse) error {
-				a.Infof("canceled the %s of %s", map[bool]string{false: "backup", true: "restore test"}[r.GetTest()], volumes.SlotName(r.GetSlot()))
-				return nil
-			})
-			if notFound(other) {
-				return fmt.Errorf("%w; no backup or restore test is in progress either", err)
-			}
-			return other
-		},
 	}
+	arg := addStackArgument(c)
+	c.RunE = func(c *cobra.Command, given []string) error {
+		stack, err := arg.resolve(a, given[0])
+		if err != nil {
+			return err
+		}
+		if stack != nil {
+			return cancelStack(c.Context(), a, stack)
+		}
+		if err = cancelTransfer(c.Context(), a, given[0]); !notFound(err) {
+			return err
+		}
+		req := &skepv1.CancelBackupRequest{Name: given[0]}
+		other := cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).CancelBackup, req), func(r *skepv1.CancelBackupResponse) error {
+			printCanceledBackup(a, r)
+			return nil
+		})
+		if notFound(other) {
+			return fmt.Errorf("%w; no backup or restore test is in progress either", err)
+		}
+		return other
+	}
+	return c
+}
+
+func printCanceledBackup(a *cmdutil.App, r *skepv1.CancelBackupResponse) {
+	a.Infof("canceled the %s of %s", map[bool]string{false: "backup", true: "restore test"}[r.GetTest()], volumes.SlotName(r.GetSlot()))
 }
 
 func notFound(err error) bool {
@@ -126,6 +167,9 @@ func notFound(err error) bool {
 func cancelTransfer(ctx context.Context, a *cmdutil.App, name string) error {
 	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).CancelTransfer, &skepv1.VolumeSelector{Name: name}),
 		func(t *skepv1.VolumeTransfer) error {
+			if t.GetGroup() != nil && t.GetKind() != skepv1.VolumeTransfer_MOVE {
+				defer a.Infof("the rest of the %s ends with it: `skep status` shows whether its services run", transfers.StackTitle(t))
+			}
 			if a.Infof("canceled the %s", transfers.Title(t)); t.GetPartial() {
 				a.Infof("it had begun to write, so no task starts on that data: %s", transfers.PartialAdvice(t))
 			}
@@ -148,12 +192,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 	}
 	live, switched, started := a.Live(), time.Time{}, t
 	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
-		i := slices.IndexFunc(list.GetTransfers(), func(o *skepv1.VolumeTransfer) bool { return o.GetId() == t.GetId() })
-		if i < 0 {
-			t.Step, t.Error = skepv1.VolumeTransfer_FAILED, "another transfer has taken its place: see `skep volume ls`"
-			return true
-		}
-		if t = list.GetTransfers()[i]; transfers.Starting(t) {
+		if t = refreshed(t, list.GetTransfers()); transfers.Starting(t) {
 			switched = cmp.Or(switched, time.Now())
 			live.Show([]string{strings.TrimSuffix("starting the tasks on node "+t.GetTo()+": "+t.GetProgress(), ": ")})
 			return time.Since(switched) > startTimeout

@@ -27,14 +27,19 @@ func volumeRestoreCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.RestoreVolumeRequest)
 	var detach, yes bool
 	c := &cobra.Command{
-		Use:   "restore VOLUME|PATH|SERVICE",
-		Short: "Restore a volume, a directory or all data of a service from a backup",
+		Use:   "restore STACK|SERVICE|VOLUME|PATH",
+		Short: "Restore a stack, a service such as a database, a volume or a directory",
 		Long: `Restore a volume from its newest backup, with the other volumes of its replica. The backup is restored
 beside the volume and verified. Only then do the tasks stop, and start on the restored data. The data
 that it replaces is kept for a day, for skep volume revert.
 
 A path names a directory or a file of the node, and a service all its volumes and directories. A directory
 is written only if it is missing or empty, and the services that mount it wait until it is complete.
+
+For a stack, the command shows the time of each backup, and asks. The services with data stop once, and
+start when all of it is back. If a part fails after another was replaced, they stay stopped until you repeat
+the restore, or take it back with skep volume revert STACK. The command refuses if the stack writes data
+that has no backup or that another stack mounts, unless --skip names that.
 
 --replace also overwrites directories, and volumes that have no room for a second copy. It first verifies
 that the backup is readable. There is no revert. If it is interrupted, repeat the command.
@@ -46,17 +51,26 @@ skep volume failover; a restore then needs --backup.
 
 The command lists the secrets that have changed and the jobs that have run in the stack since the backup.
 It warns if the backup is newer than the one from which the swarm's state was restored.`,
-		Example: `  skep volume restore shop_data
+		Example: `  skep volume restore shop
+  skep volume restore shop_db
   skep volume restore shop_data --at 2026-12-20 --node w2
   skep volume restore /srv/shop/uploads --replace
   skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect
   skep volume restore shop_data --path photos/2026 --as shop_photos`,
 		Args: cmdutil.Args(1, 1),
 	}
-	selector := addBackupFlags(c)
+	selector, arg := addBackupFlags(c), addStackArgument(c).withSkip("leave a volume, a directory or the data of a service as it is")
 	c.RunE = func(c *cobra.Command, given []string) (err error) {
 		if req.Backup, err = selector(given[0]); err != nil {
 			return err
+		}
+		arg.isHarmless = req.GetAs() != ""
+		stack, err := arg.resolve(a, given[0])
+		if err != nil {
+			return err
+		}
+		if stack != nil {
+			return restoreStack(c, a, req, arg.skip, yes, detach)
 		}
 		if err := checkPathKnown(c.Context(), a, req); err != nil {
 			return err
@@ -72,7 +86,7 @@ It warns if the backup is newer than the one from which the swarm's state was re
 	c.Flags().StringVar(&req.As, "as", "", "restore into a new volume of this name, and leave the service alone")
 	c.Flags().StringVar(&req.Path, "path", "", "with --as: restore only this file or directory, relative to the root of the volume")
 	c.Flags().BoolVar(&req.Replace, "replace", false, "overwrite directories, and volumes without room for a second copy")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "with --replace: do not ask")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "for a stack, or with --replace: do not ask")
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would be restored, and change nothing")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the restore")
 	return c
@@ -85,6 +99,14 @@ func checkPathKnown(ctx context.Context, a *cmdutil.App, req *skepv1.RestoreVolu
 	}
 	_, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false)) // it is as new as --path
 	return err
+}
+
+const overwriteWarning = "if the room for a second copy is gone when the restore begins, " +
+	"the volumes are overwritten, and there is no revert"
+
+// mayOverwrite reports whether a restore that is planned beside its volumes may still be made in place.
+func mayOverwrite(t *skepv1.VolumeTransfer) bool {
+	return t.GetReplace() && len(t.GetVolumes()) > 0 && transfers.HasSource(t) && !t.GetInPlace()
 }
 
 // confirmReplace shows the plan of a restore and asks. The request then selects no backup that is made meanwhile.
@@ -100,8 +122,8 @@ func confirmReplace(ctx context.Context, a *cmdutil.App, req *skepv1.RestoreVolu
 	}
 	printTransfer(a, t)
 	warnOfRestore(ctx, a, t)
-	if len(t.GetVolumes()) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
-		a.Infof("if the room for a second copy is gone when the restore begins, the volumes are overwritten, and there is no revert")
+	if mayOverwrite(t) {
+		a.Infof(overwriteWarning)
 	}
 	if selector := req.GetBackup(); selector.GetSnapshot() == "" && selector.GetAt() == nil {
 		for _, part := range transfers.ByBackup(t) {

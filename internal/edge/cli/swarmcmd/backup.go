@@ -2,6 +2,7 @@ package swarmcmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
@@ -25,9 +27,20 @@ import (
 func backupCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up the swarm and its data, and recover them",
-		Long: `Back up the swarm and its data, and recover them. skep volume target add sets up nightly backups of
-everything, and skep volume restore restores one volume.
+		Short: "Back up everything, or recover a lost swarm; for one stack, see skep volume",
+		Long: `Everyday jobs, and their commands:
+
+    Set up nightly backups of everything     skep volume target add NAME LOCATION --all -o recovery.key
+    Back up everything now                   skep backup now
+    Back up one stack now                    skep volume backup STACK
+    List its backups                         skep volume backups STACK
+    Restore its database                     skep volume restore SERVICE
+    Restore all of its data                  skep volume restore STACK
+    Take that restore back                   skep volume revert STACK
+    Start a staging copy on its backups      skep deploy --name staging --data-from STACK
+    Recover a lost swarm on a new server     skep backup restore --from LOCATION -i recovery.key
+
+The commands below concern the whole swarm: its state, and the data of all services.
 
 A backup of the state holds services, networks, secrets, configs, the key of the swarm's CA, the join tokens
 and the unlock key. The file that skep backup create writes has no volumes and images. It is encrypted to
@@ -41,6 +54,11 @@ the swarm.`,
 
   # On a node that is not part of a swarm
   skep backup restore -i backup.key swarm.backup`,
+		Args:                  cobra.ArbitraryArgs,
+		DisableFlagsInUseLine: true,
+		RunE: func(c *cobra.Command, given []string) error {
+			return cmdutil.Hint(cmdutil.RequireSubcommand(c, given), "`skep volume backup STACK` backs up one stack, service or volume")
+		},
 	}
 	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a), backupDismiss(a), backupRm(a), backupSkip(a))
 	c.AddCommand(backupPrune(a), backupClaim(a))
@@ -110,7 +128,8 @@ func backupRestore(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore -i KEY {--from LOCATION | FILE}",
 		Short: "Recover a lost swarm from a backup target, or its state from a file",
-		Long: `Restore a swarm from a backup, with this node as its only manager.
+		Long: `Restore a swarm from a backup, with this node as its only manager. To restore a database or a stack in a
+swarm that works, use skep volume restore.
 
 With --from, recover everything that a backup target has: the newest state, the images, and the newest backup
 of each volume and directory. Services wait until their data is back. The node must be in no swarm, or alone
@@ -146,6 +165,10 @@ replace the CA of one with skep ca --rotate.`,
   skep backup restore -i backup.key --alone --advertise-addr 10.1.0.5 swarm.backup`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if identity == "" {
+				return fmt.Errorf("`skep volume restore %s` restores the data of a stack, a service or a volume. This command recovers a "+
+					"lost swarm, and needs the key of its backups: name that with -i", cmp.Or(printable.Command(given...), "NAME"))
+			}
 			if (target.from != "") == (len(given) == 1) {
 				return errors.New("name either a backup target with --from, or the file of a backup")
 			} else if target.from != "" {
@@ -195,7 +218,6 @@ replace the CA of one with skep ca --rotate.`,
 	c.Flags().StringVar(&target.generation, "generation", "", "generation of the swarm, if two have made backups side by side")
 	c.Flags().BoolVar(&target.plan, "plan", false, "only read the target, and show what would return")
 	c.Flags().BoolVarP(&target.yes, "yes", "y", false, "do not ask for confirmation")
-	_ = c.MarkFlagRequired("identity") // it exists
 	return c
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -115,16 +116,22 @@ reports them, and skep backup now does not fail for them. Data that is added lat
 }
 
 func backupRm(a *cmdutil.App) *cobra.Command {
-	var yes bool
+	var yes, onlyStacks, onlyServices bool
 	c := &cobra.Command{
-		Use:   "rm SERVICE...",
-		Short: "Delete the backups of removed services",
-		Long: `Delete the backups of services that were removed. These never expire, and skep status names them after
-30 days. For a service that exists, delete the series that have ended, as after you have excluded its data or
-replaced its dump. The command lists them, and asks for confirmation.`,
-		Example: `  skep backup rm shop_db`,
-		Args:    cmdutil.Args(1, -1),
-		RunE: func(c *cobra.Command, given []string) error {
+		Use:   "rm STACK|SERVICE...",
+		Short: "Delete the backups of removed stacks and services",
+		Long: `Delete the backups of stacks and services that were removed. These never expire, and skep status names them
+after 30 days. For a service that exists, delete the series that have ended, as after you have excluded its
+data or replaced its dump. The command lists them, and asks for confirmation.`,
+		Example: `  skep backup rm staging
+  skep backup rm shop_db`,
+		Args: cmdutil.Args(1, -1),
+		RunE: func(c *cobra.Command, given []string) (err error) {
+			if !onlyServices {
+				if given, err = backedUpServices(c.Context(), a, given, onlyStacks); err != nil {
+					return err
+				}
+			}
 			all := new(skepv1.ListBackupStatusResponse)
 			for _, service := range given {
 				req := &skepv1.DeleteBackupsRequest{Service: service, DryRun: true}
@@ -152,5 +159,38 @@ replaced its dump. The command lists them, and asks for confirmation.`,
 		},
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&onlyStacks, "stack", false, "the names mean stacks, although services have them too")
+	c.Flags().BoolVar(&onlyServices, "service", false, "the names mean services, although stacks have them too")
+	c.MarkFlagsMutuallyExclusive("stack", "service")
 	return c
+}
+
+// backedUpServices replaces each stack among some names by its services that have backups.
+func backedUpServices(ctx context.Context, a *cmdutil.App, names []string, onlyStacks bool) (services []string, _ error) {
+	list, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListBackupStatus)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		var members []string
+		isService := false
+		for _, status := range list.GetSlots() {
+			service := status.GetSlot().GetService()
+			isService = isService || strings.EqualFold(service, name)
+			if status.GetGood() != nil && status.GetStack() != "" && stackname.Same(status.GetStack(), name) {
+				members = append(members, service)
+			}
+		}
+		switch {
+		case len(members) == 0 && onlyStacks:
+			return nil, fmt.Errorf("the swarm knows no backups of a stack named %s: name its services instead, without --stack", name)
+		case len(members) == 0:
+			services = append(services, name)
+		case isService && !onlyStacks:
+			return nil, fmt.Errorf("a stack and a service named %s both have backups: add --stack or --service", name)
+		default:
+			services = append(services, members...)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(services))), nil
 }
