@@ -82,7 +82,7 @@ volumes: {data: {name: fixed}, cache: {}}
 	e.Sh(t, fmt.Sprintf(write, "staging", "c"))
 	wantOutput(t, e, deploy, "volume staging_fixed keeps its data", "unchanged service staging_db")
 	wantOutput(t, e, "skep deploy --name staging; skep runs staging_mail; skep exec staging_db sh -c 'echo is $PASSWORD'",
-		"unchanged service staging_db", "the schedule is paused", "is none")
+		"unchanged service staging_db", "is a copy of shop", "the schedule is paused", "is none")
 	wantData("staging", "a c a c c")
 	wantData("shop", "a b a b a b")
 
@@ -128,7 +128,7 @@ volumes: {slot: {name: "slot-{{.Task.Slot}}"}}
 
 	wantOutput(t, e, deploy+` & for _ in {1..600}; do skep volume cancel staging_data 2>/dev/null && break; sleep 0.05; done; fails wait $!`,
 		"no service was deployed")
-	wantOutput(t, e, "fails skep deploy --name staging", "has not arrived", deploy)
+	wantOutput(t, e, "fails skep deploy --name staging", "has not arrived", "with --data-from shop")
 	e.Sh(t, "docker service create -d --no-resolve-image --name staging_web --label com.docker.stack.namespace=staging "+testimage.V1+" serve")
 	harness.Eventually(t, time.Minute, "a task of another client waits", func() error {
 		return harness.Contains(s.must(t, "ps staging_web", ""), "copy of the data of stack shop")
@@ -140,7 +140,7 @@ volumes: {slot: {name: "slot-{{.Task.Slot}}"}}
 		for n in 1 2; do skep exec staging_db.$n cat /data/f; done)`, "static static file anonymous slot1 slot2")
 	e.Sh(t, `skep exec staging_web sh -c 'echo copy >/app.db; echo copy >/data/static/f'; test "$(cat app.db data/static/f | xargs)" = "file static"`)
 
-	wantOutput(t, e, "skep rm staging; skep deploy --name staging; skep exec staging_web cat /static/f", "copy\n")
+	wantOutput(t, e, "skep rm staging; skep deploy --name staging; skep exec staging_web cat /static/f", "it stays a copy", "copy\n")
 	e.Sh(t, "skep rm staging --purge --yes")
 	if out := e.Sh(t, "skep ls; skep volume ls") + s.Docker(t, "w1", "volume", "ls"); strings.Contains(out, "staging") {
 		t.Error("something of the copy remains")

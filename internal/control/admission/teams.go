@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/image/autoupdate"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -25,6 +26,7 @@ func Complete(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec
 	if !IsRestoring(ctx) {
 		autoupdate.KeepImage(old, spec)
 	}
+	stackcopies.Mark(s, spec)
 	return restrictNames(ctx, s, old, spec)
 }
 

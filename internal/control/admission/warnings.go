@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/network/ports"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
@@ -40,6 +41,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []warning.Warning {
 		warning.List(warning.Placement, moveWarnings(s, spec)...),
 		warning.List(warning.Volume, clusterMountWarnings(s, spec)...),
 		DataWarnings(old, spec),
+		stackcopies.NetworkWarnings(s, old, spec),
 		warning.List(warning.Auth, authWarnings(old, spec)...),
 		warning.List(warning.Volume, volumes.Warnings(s, old, spec)...),
 		warning.List(warning.HostPath, hostdirs.StaleMounts(spec, eligibleNodes(s, spec))...),

@@ -52,8 +52,18 @@ func (c *Controller) newCopying(ctx context.Context, stack, source string) (*cop
 		return nil, err
 	}
 	r := &copying{c: c, s: s, stack: stack, source: source, listings: map[string]*listing{}}
-	r.user, err = scope.Of(ctx, s)
-	return r, err
+	if r.user, err = scope.Of(ctx, s); err != nil {
+		return nil, err
+	}
+	r.isGranted = teams.Of(s).GrantsFor(r.scope(), stack+"_x").Has(grants.Backups, source)
+	return r, nil
+}
+
+func (r *copying) scope() users.Scope {
+	if r.user == nil {
+		return users.Scope{}
+	}
+	return r.user.Scope
 }
 
 // seesSource reports whether the source is in the caller's scope.
@@ -64,15 +74,10 @@ func (r *copying) seesSource() bool {
 
 // authorize returns why the caller may not read the backups of the source. The error does not reveal whether that exists.
 func (r *copying) authorize() error {
-	var within users.Scope
-	if r.user != nil {
-		within = r.user.Scope
-	}
-	r.isGranted = teams.Of(r.s).GrantsFor(within, r.stack+"_x").Has(grants.Backups, r.source)
 	if r.isGranted || r.seesSource() {
 		return nil
 	}
-	needed := grants.New(stackname.Owner(r.stack+"_x", within.Stacks()), grants.Backups, r.source)
+	needed := grants.New(stackname.Owner(r.stack+"_x", r.scope().Stacks()), grants.Backups, r.source)
 	return model.Errorf(model.Denied, "permission denied: user %s may not read the data of stack %s: an admin can allow that with `%s`",
 		r.user.User, r.source, grants.Command(needed))
 }
@@ -260,11 +265,15 @@ func (r *copying) choose(ctx context.Context, v *restores.CopyVolume) (warnings 
 		}
 	}
 	b, err := l.choose(selector)
+	if err == nil {
+		warnings, err = restores.Check(r.s, l.ListVolumeBackupsResponse, b, &skepv1.RestoreVolumeRequest{Backup: selector, As: v.GetName()})
+	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w\na copy cannot select a backup, as `skep volume restore` can: repair stack %s, and back it up again",
+			err, r.source)
 	}
 	v.Backup, v.Snapshot, v.Time = l.locate(b), b.GetSnapshot(), b.GetTime()
-	return restores.Check(r.s, l.ListVolumeBackupsResponse, b, &skepv1.RestoreVolumeRequest{Backup: selector, As: v.GetName()})
+	return warnings, nil
 }
 
 // describe returns the response for a plan, without the restores that it starts.
@@ -287,8 +296,14 @@ func (r *copying) describe(plan *restores.Copy, specs []*api.ServiceSpec) *skepv
 	if r.seesSource() {
 		resp.Variables, resp.Secrets = restores.Inputs(r.s, r.source)
 	}
-	if r.authorize() == nil {
-		resp.Consents = stackcopies.SharedNetworks(r.s, plan.Record, specs)
+	if plan.IsNew { // later, the plan of the deployment asks
+		var ids []string
+		for _, spec := range specs {
+			for _, a := range model.NetworksOf(spec) {
+				ids = append(ids, r.s.IDByName(model.Networks, a.GetTarget()))
+			}
+		}
+		resp.Consents = stackcopies.SharedNetworks(r.s, plan.Record, ids)
 	}
 	return resp
 }

@@ -142,6 +142,9 @@ func (m *Mover) forUsers(t *skepv1.VolumeTransfer) *skepv1.VolumeTransfer {
 	t = proto.CloneOf(t)
 	for _, v := range t.GetVolumes() {
 		v.OldId, v.NewId, v.Labels = "", "", nil
+		if t.GetForService() != "" { // the viewers of a copy may not see its source
+			t.Backup, v.Backup, v.BackupName = nil, nil, ""
+		}
 	}
 	for _, d := range t.GetDirectories() {
 		if d.Within, d.Inner = "", nil; d.GetState() != nil {

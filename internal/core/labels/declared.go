@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/network/netspec"
 	"github.com/skep-dev/skep/internal/core/network/ports"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/standby"
 	"github.com/skep-dev/skep/internal/core/task/affinity"
@@ -237,7 +238,7 @@ func internal() []Label {
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
 	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial, Adopted, AdoptedImage)
-	add([]Object{Volume}, ImportSource, volumespec.ImplicitLabel)
+	add([]Object{Volume}, ImportSource, volumespec.ImplicitLabel, stackcopies.VolumeLabel)
 	add([]Object{Service}, volumespec.KeptFilesLabel)
 	return out
 }

@@ -30,14 +30,14 @@ const (
 )
 
 // copyRecord returns the record of a stack that is or becomes a copy, or nil. A user who may not read it cannot deploy
-// either.
+// either, and an older leader has no copies.
 func (p *Deployment) copyRecord(ctx context.Context) (*skepv1.StackCopy, error) {
 	return lookup(p, objectKey{"copy", p.stack.Name}, func() (*skepv1.StackCopy, error) {
 		record, err := p.skep.GetStackCopy(ctx, &skepv1.GetStackCopyRequest{Stack: p.stack.Name, Source: p.o.DataFrom})
 		switch {
 		case err != nil && p.o.DataFrom != "":
 			return nil, fmt.Errorf("--data-from: %w", err)
-		case err != nil && !HasStatus(err, http.StatusForbidden):
+		case err != nil && !HasStatus(err, http.StatusForbidden) && !HasStatus(err, http.StatusNotImplemented):
 			return nil, fmt.Errorf("find out whether stack %s is a copy: %w", p.stack.Name, err)
 		case record.GetSource() == "":
 			return nil, nil
@@ -56,13 +56,14 @@ func (p *Deployment) isolate(ctx context.Context) error {
 		return err
 	}
 	if missing := record.GetMissing(); len(missing) > 0 && p.o.DataFrom == "" {
-		return fmt.Errorf("stack %s is a copy of %s, and the data of volume %s has not arrived: complete it with `%s`",
-			p.stack.Name, record.GetSource(), strings.Join(missing, ", "), stackcopies.Command(record))
+		return fmt.Errorf("stack %s is a copy of %s, and the data of volume %s has not arrived: %s",
+			p.stack.Name, record.GetSource(), strings.Join(missing, ", "), stackcopies.Advice(record))
 	}
 	if err := projectfiles.Isolate(p.stack, record); err != nil {
 		return err
 	}
 	p.isCopy = true
+	p.addWarning(warning.Warning{Code: warning.Note, Text: "note: stack " + p.stack.Name + " is " + DescribeCopy(record)})
 	if slices.ContainsFunc(p.stack.Binds, func(b compose.Bind) bool { return b.Relative }) {
 		if p.o.NoCopyFiles {
 			return fmt.Errorf("stack %s is a copy, and mounts no path of its project from a node: leave out --copy-files=false", p.stack.Name)
@@ -70,6 +71,11 @@ func (p *Deployment) isolate(ctx context.Context) error {
 		p.o.CopyFiles = true
 	}
 	return nil
+}
+
+// DescribeCopy says what follows for a stack from being a copy. It begins with an article.
+func DescribeCopy(record *skepv1.StackCopy) string {
+	return "a copy of " + record.GetSource() + " until it is purged, so its data is backed up only if its labels ask for that"
 }
 
 // planCopy reports what Options.DataFrom would do, or why it cannot. It needs all services of the files.
@@ -148,9 +154,6 @@ func (p *Deployment) warnOfCopy(resp *skepv1.CopyStackDataResponse) {
 	case resp.GetCreated():
 		note("the copy gets no variables or secrets of %s, but its data may expect their values, such as the password of a database",
 			p.o.DataFrom)
-	}
-	if resp.GetCreated() {
-		note("the data of the copy is backed up only if the labels of its services ask for that")
 	}
 }
 

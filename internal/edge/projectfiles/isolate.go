@@ -2,6 +2,7 @@ package projectfiles
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -24,6 +25,9 @@ import (
 // converts the relative sources that remain.
 func Isolate(stack *compose.Stack, record *skepv1.StackCopy) error {
 	if err := isolateVolumes(stack); err != nil {
+		return err
+	}
+	if err := isolatePayloads(stack); err != nil {
 		return err
 	}
 	dirs := dataDirectories(stack, record)
@@ -81,6 +85,55 @@ func isolateVolumes(stack *compose.Stack) error {
 	return nil
 }
 
+// isolatePayloads names the secrets and configs that the files define after the stack. Under a fixed name, a deployment
+// of the copy would replace those of its source.
+func isolatePayloads(stack *compose.Stack) error {
+	var secrets, configs []*string
+	for i, s := range stack.Secrets {
+		if !s.External || s.Absent != "" {
+			secrets = append(secrets, &stack.Secrets[i].Spec.Name)
+		}
+	}
+	for i, c := range stack.Configs {
+		if !c.External {
+			configs = append(configs, &stack.Configs[i].Spec.Name)
+		}
+	}
+	newSecrets, secretsErr := moveInto(stack.Name, "secrets", secrets)
+	newConfigs, configsErr := moveInto(stack.Name, "configs", configs)
+	for _, service := range stack.Services {
+		c := containerOf(service.Spec)
+		for _, r := range c.Secrets {
+			r.SecretName = cmp.Or(newSecrets[r.SecretName], r.SecretName)
+		}
+		for _, r := range c.Configs {
+			r.ConfigName = cmp.Or(newConfigs[r.ConfigName], r.ConfigName)
+		}
+		if len(newSecrets)+len(newConfigs) > 0 {
+			compose.SortReferences(c)
+		}
+	}
+	return errors.Join(secretsErr, configsErr)
+}
+
+// moveInto gives those of some names that are outside a stack its prefix, and returns the new names by the old ones.
+func moveInto(stack, kind string, names []*string) (renamed map[string]string, _ error) {
+	renamed = map[string]string{}
+	for _, name := range names {
+		if stackname.Contains(stack, *name) {
+			continue
+		}
+		renamed[*name] = stack + "_" + *name
+		if slices.ContainsFunc(names, func(other *string) bool { return strings.EqualFold(*other, renamed[*name]) }) {
+			return nil, fmt.Errorf("two %s would be %s in the copy: rename one in the compose file", kind, renamed[*name])
+		}
+	}
+	for _, name := range names {
+		*name = cmp.Or(renamed[*name], *name)
+	}
+	return renamed, nil
+}
+
 // pathOf returns the source of a bind mount in the form that is the same for every checkout.
 func pathOf(b compose.Bind) string {
 	if b.Relative {
@@ -106,7 +159,7 @@ func dataDirectories(stack *compose.Stack, record *skepv1.StackCopy) directories
 	}
 	outerFirst := slices.SortedFunc(slices.Values(stack.Binds), func(a, b compose.Bind) int { return strings.Compare(pathOf(a), pathOf(b)) })
 	for _, b := range outerFirst {
-		if !b.Relative && !b.ReadOnly && stackcopies.LeadsToData(b.Source) && dirs.around(pathOf(b)) == "" {
+		if !b.Relative && !b.ReadOnly && stackcopies.BecomesVolume(b.Source) && dirs.around(pathOf(b)) == "" {
 			dirs[pathOf(b)] = ""
 		}
 	}
@@ -156,9 +209,12 @@ func (dirs directories) replace(stack string, service compose.Service, b compose
 		}
 		return mount.Mount{Type: mount.TypeVolume, Source: Name(stack, dir), Target: target, ReadOnly: b.ReadOnly, VolumeOptions: options}
 	}
-	if dir := dirs.around(name); dir != "" {
-		i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind && m.Target == b.Target })
+	i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind && m.Target == b.Target })
+	switch dir := dirs.around(name); {
+	case dir != "":
 		c.Mounts[i] = volume(dir, below(dir, name), b.Target)
+	case !b.Relative && !stackcopies.IsShared(name):
+		c.Mounts[i].ReadOnly = true
 	}
 	if !b.Relative && !hostpath.MayHoldData(name) { // such as the root directory, for monitoring
 		return

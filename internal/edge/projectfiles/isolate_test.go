@@ -24,13 +24,16 @@ func isolated(t *testing.T, mounts, volumes string, dirs ...*skepv1.SourceDirect
 	var words []string
 	for _, m := range stack.Services[0].Spec.TaskTemplate.ContainerSpec.Mounts {
 		if m.Type == "bind" {
+			if !m.ReadOnly && !strings.HasPrefix(m.Source, stack.Dir) {
+				words = append(words, "writes "+m.Source)
+			}
 			continue
 		}
 		if m.Type != "volume" || m.VolumeOptions.DriverConfig != nil || len(stack.Volumes) > 0 {
 			t.Errorf("%s is no plain volume: %+v", m.Target, m)
 		}
 		name := m.Source
-		for _, path := range []string{"/srv/a", "/srv/a/b", "/srv/app.db", "/run/postgresql"} {
+		for _, path := range []string{"/srv/a", "/srv/a/b", "/srv/app.db", "/run/postgresql", "/tmp", "/dev/shm/db"} {
 			name = strings.Replace(name, projectfiles.Name("s", path), "("+path+")", 1)
 		}
 		words = append(words, m.Target+"="+name+m.VolumeOptions.Subpath+map[bool]string{true: ":ro"}[m.ReadOnly])
@@ -63,7 +66,9 @@ func TestIsolate(t *testing.T) {
 		{name: "read from above", mounts: "'/srv:/all:ro', /srv/a:/a", want: "/a=(/srv/a) /all/a=(/srv/a):ro binds /all"},
 		{name: "file", mounts: "/srv/app.db:/db", dirs: dir("/db", "/srv/app.db", true), want: "/db=(/srv/app.db)app.db"},
 		{name: "directory of sockets", mounts: "/run/postgresql:/s", want: "/s=(/run/postgresql)"},
-		{name: "no data", mounts: "'/srv/a:/a:ro', /run/docker.sock:/d, /dev/null:/n", want: "binds /a binds /d binds /n"},
+		{name: "no data", mounts: "'/srv/a:/a:ro', /run/docker.sock:/d, /dev/null:/n", want: "writes /run/docker.sock writes /dev/null binds /a binds /d binds /n"},
+		{name: "system", mounts: "/etc/localtime:/a, /:/host", want: "binds /a binds /host"},
+		{name: "temporary files", mounts: "/tmp:/a, /dev/shm/db:/b", want: "/a=(/tmp) /b=(/dev/shm/db)"},
 		{name: "data of the project", mounts: "./data:/a", dirs: dir("/a", "/home/shop/data", false), want: "/a=s_data"},
 		{name: "file of the project", mounts: "./a.conf:/a", dirs: dir("/a", "/home/shop/a.conf", true), want: "binds /a"},
 	} {
@@ -80,4 +85,18 @@ func TestIsolateKeepsVolumesApart(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "would both be s_db") {
 		t.Errorf("got %q, %v", got, err)
 	}
+}
+
+func TestIsolateRenamesConfigs(t *testing.T) {
+	t.Chdir(t.TempDir())
+	check(t, os.WriteFile("compose.yaml", []byte(`
+services: {web: {image: a, configs: [fixed, shared], secrets: [key]}}
+configs: {fixed: {name: nginx, content: a}, shared: {external: true}}
+secrets: {key: {name: shop_key, file: compose.yaml}}`), 0o600))
+	stack, err := compose.Load(t.Context(), compose.Options{Name: "s"})
+	check(t, err)
+	check(t, projectfiles.Isolate(stack, &skepv1.StackCopy{Stack: "s", Source: "shop"}))
+	c := stack.Services[0].Spec.TaskTemplate.ContainerSpec
+	got := []string{stack.Configs[0].Spec.Name, c.Configs[0].ConfigName, c.Configs[1].ConfigName, stack.Secrets[0].Spec.Name, c.Secrets[0].SecretName}
+	expect(t, strings.Join(got, " "), "s_nginx s_nginx shared s_shop_key s_shop_key")
 }

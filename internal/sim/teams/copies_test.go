@@ -18,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/features/stacks"
 	"github.com/skep-dev/skep/internal/core/access/grants"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
@@ -28,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -205,6 +207,9 @@ func TestCopyWithGrant(t *testing.T) {
 		if len(resp.GetTransfers()) != 1 || len(resp.GetVariables())+len(resp.GetSecrets()) > 0 {
 			t.Errorf("got %v, want one restore, and no variables or secrets", resp)
 		}
+		if strings.Contains(fmt.Sprint(resp.GetTransfers()), "shop") {
+			t.Errorf("a transfer of blog names the source: %v", resp.GetTransfers())
+		}
 		again, err := s.copyData(blog, "blog_pr", "shop", spec)
 		if err != nil || len(transfers.List(s.state.View())) != 1 || len(again.GetTransfers()) != 1 {
 			t.Errorf("a second request does not join the restore: %v, %v", again, err)
@@ -257,9 +262,23 @@ func TestCopyStaysApart(t *testing.T) {
 			c.Mounts[0].VolumeOptions = &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Options: map[string]string{"device": "/srv"}}}
 		})
 		for _, change := range []edit{
-			withMount(api.Mount_VOLUME, "shop_data"), withMount(api.Mount_BIND, "/srv/shop"), withDriver, s.withSecret("shop_key"),
+			withMount(api.Mount_VOLUME, "shop_data"), withMount(api.Mount_BIND, "/srv/shop"), withMount(api.Mount_BIND, "/tmp"), withDriver,
+			s.withSecret("shop_key"),
 		} {
 			s.wantRefusal(s.update(admin, "staging_db", change), "stack staging is a copy of shop")
+		}
+		stored := s.state.View().Service(s.id(model.Services, "staging_db")).GetSpec()
+		if m := stored.GetTask().GetContainer().GetMounts()[0]; m.GetVolumeOptions().GetLabels()[stackcopies.VolumeLabel] != "shop" {
+			t.Errorf("the node cannot tell that %v is of a copy", m)
+		}
+
+		s.must(s.update(admin, "shop_db", s.withNetwork("proxy", "db")))
+		joined := database("staging", "staging_data", s.withNetwork("proxy"))
+		asks := func(old *api.ServiceSpec) bool {
+			return slices.ContainsFunc(admission.Warnings(s.state.View(), old, joined), warning.Warning.NeedsConsent)
+		}
+		if !asks(stored) || asks(joined) {
+			t.Error("joining the network of the source's database must need consent, once")
 		}
 	})
 }

@@ -3,6 +3,7 @@ package stackcopies
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -11,13 +12,19 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/hostpath"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // This file says what keeps a copy apart from its source.
+
+// VolumeLabel is on the mounts of a copy, and names its source. Only a node knows that a volume exists there with a driver
+// or its options, which may lead to the data of the source. It refuses to mount such a volume with this label.
+const VolumeLabel = "skep.copy-of"
 
 // serviceTemplate stands for the name of the service in that of a volume.
 const serviceTemplate = "{{.Service.Name}}"
@@ -54,12 +61,39 @@ func OwnsVolume(stack, name string) bool {
 	return stackname.Contains(stack, name) || strings.HasPrefix(name, serviceTemplate)
 }
 
-// LeadsToData reports whether a task that can write to a path of a node may change the data of another stack. Besides
-// the paths of data, that holds for the volumes of Docker, and for the directories in which servers have their sockets.
-func LeadsToData(p string) bool {
+// IsShared reports whether a copy may mount a path of a node for writing, as its source does: a socket or a device.
+func IsShared(p string) bool {
+	isKernel := hostpath.Within("/dev", p) && !hostpath.Within("/dev/shm", p) || hostpath.Within("/proc", p) || hostpath.Within("/sys", p)
+	return isKernel || strings.HasSuffix(path.Clean(p), ".sock")
+}
+
+// BecomesVolume reports whether a copy gets a volume in place of a writable path of a node. Besides the paths of data,
+// that holds for temporary files and logs, the volumes of Docker, and the directories in which servers have their
+// sockets. The other paths are those of the host's system, which a copy can only read.
+func BecomesVolume(p string) bool {
+	isWithin := func(dir string) bool { return hostpath.Within(dir, p) }
 	isBelow := func(dir string) bool { return strings.HasPrefix(path.Clean(p), dir+"/") }
-	hasSockets := (isBelow("/run") || isBelow("/var/run")) && !strings.HasSuffix(p, ".sock")
-	return hostpath.MayHoldData(p) || hasSockets || isBelow("/var/lib/docker/volumes")
+	isOfServices := slices.ContainsFunc([]string{"/tmp", "/var/tmp", "/var/log", "/dev/shm"}, isWithin) ||
+		slices.ContainsFunc([]string{"/run", "/var/run", "/var/lib/docker/volumes"}, isBelow)
+	return !IsShared(p) && (hostpath.MayHoldData(p) || isOfServices)
+}
+
+// Mark gives the named volumes of a service in a copy the label VolumeLabel. It changes no other spec.
+func Mark(s *store.Snapshot, spec *api.ServiceSpec) {
+	c := OfService(s, spec)
+	if c == nil {
+		return
+	}
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		if !volumespec.IsNodeVolume(m) || volumespec.IsImplicit(m) {
+			continue
+		}
+		labels := map[string]string{}
+		maps.Copy(labels, m.GetVolumeOptions().GetLabels())
+		labels[VolumeLabel] = c.GetSource()
+		m.VolumeOptions = cmp.Or(m.GetVolumeOptions(), new(api.Mount_VolumeOptions))
+		m.VolumeOptions.Labels = labels
+	}
 }
 
 // Faults returns the reasons why a spec, which may be nil, cannot be that of a service in a copy.
@@ -89,7 +123,7 @@ func foreignMount(c *skepv1.StackCopy, source []*api.Service, spec *api.ServiceS
 		})
 	}
 	switch {
-	case m.GetType() == api.Mount_BIND && !m.GetReadonly() && LeadsToData(name):
+	case m.GetType() == api.Mount_BIND && !m.GetReadonly() && !IsShared(name):
 		return name + " for writing"
 	case m.GetType() == api.Mount_CLUSTER:
 		return "the cluster volume " + name
@@ -113,15 +147,27 @@ func isSecretOfSource(c *skepv1.StackCopy, source []*api.Service, name string) b
 	return !stackname.Contains(c.GetStack(), name) && slices.ContainsFunc(source, usesIt)
 }
 
-// SharedNetworks describes the networks in which the services of a copy would reach one of its source by the name that
-// it has in the compose file. The specs refer to networks by name.
-func SharedNetworks(s *store.Snapshot, c *skepv1.StackCopy, specs []*api.ServiceSpec) (list []string) {
-	var ids []string
-	for _, spec := range specs {
-		for _, a := range model.NetworksOf(spec) {
-			ids = append(ids, s.IDByName(model.Networks, a.GetTarget()))
+// NetworkWarnings is SharedNetworks for the networks that a service joins, if it belongs to a copy. old may be nil.
+func NetworkWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []warning.Warning) {
+	c := OfService(s, spec)
+	if c == nil {
+		return nil
+	}
+	var joined []string
+	for _, a := range model.NetworksOf(spec) {
+		if !slices.ContainsFunc(model.NetworksOf(old), func(had *api.NetworkAttachmentConfig) bool { return had.GetTarget() == a.GetTarget() }) {
+			joined = append(joined, a.GetTarget())
 		}
 	}
+	for _, text := range SharedNetworks(s.Whole(), c, joined) {
+		list = append(list, warning.Warning{Code: warning.Network, Text: text, Protected: true})
+	}
+	return list
+}
+
+// SharedNetworks describes those of some networks, by ID, in which a copy would reach a service of its source by the name
+// that this has in the compose file.
+func SharedNetworks(s *store.Snapshot, c *skepv1.StackCopy, ids []string) (list []string) {
 	for _, service := range Services(s, c.GetSource()) {
 		short := ShortName(c.GetSource(), model.NameOf(service))
 		for _, a := range model.NetworksOf(service.GetSpec()) {

@@ -70,11 +70,11 @@ func Await(tx *store.Tx, random io.Reader, c *skepv1.StackCopy, services, volume
 	}
 	return holds.Put(tx, random, &skepv1.RestoreHold{
 		Owner: owner, Id: holdID, Services: services, Places: volumes,
-		Text: Waiting + c.GetSource() + ", which `" + Command(c) + "` completes",
+		Text: Waiting + c.GetSource() + ": if that has failed, " + Advice(c),
 	})
 }
 
-// Command returns the command that makes or completes a copy.
-func Command(c *skepv1.StackCopy) string {
-	return "skep deploy --name " + c.GetStack() + " --data-from " + c.GetSource()
+// Advice says how to complete a copy. Only the user knows the files and the variables that the command needs.
+func Advice(c *skepv1.StackCopy) string {
+	return "repeat your deployment with --data-from " + c.GetSource()
 }

@@ -107,7 +107,13 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 		return r, err
 	}
 	// A removal must also work while the swarm cannot describe the rest, as during an upgrade.
-	contents, _ := skepclient.New(d).GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: stack})
+	var contents *skepv1.StackContents
+	var copied *skepv1.StackCopy
+	parallel.Do(a.Concurrency(),
+		func() {
+			contents, _ = skepclient.New(d).GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: stack})
+		},
+		func() { copied, _ = skepclient.New(d).GetStackCopy(ctx, &skepv1.GetStackCopyRequest{Stack: stack}) })
 	if len(objects) == 0 && !contents.GetHasGitConnection() {
 		return r, noStack(ctx, d, stack, hasRemains(contents))
 	}
@@ -119,6 +125,9 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 		return r, err
 	}
 	kept = append(kept, deploy.DescribeKept(stack, contents)...)
+	if copied.GetSource() != "" {
+		kept = append(kept, "it stays "+deploy.DescribeCopy(copied))
+	}
 	printEach(a, kept)
 	if len(kept) > 0 {
 		a.Infof("`skep rm %s --purge` deletes its volumes, variables and secrets", stack)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -293,5 +294,19 @@ func TestOtherOptions(t *testing.T) {
 	ask("size=2m")
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "docker volume rm data") {
 		t.Error(warnings)
+	}
+}
+
+// TestCopyRefusesOptions has a volume from before its stack became a copy, which leads to the directory of the source.
+func TestCopyRefusesOptions(t *testing.T) {
+	n := newNode(t)
+	n.mustCreate(t, "staging_uploads", "none", t.TempDir(), "bind")
+	options := &mount.VolumeOptions{Labels: map[string]string{stackcopies.VolumeLabel: "shop"}}
+	_, _, err := n.Mounts(t.Context(), Request{
+		Container: "one", Config: &container.Config{},
+		Host: &container.HostConfig{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "staging_uploads", Target: "/d", VolumeOptions: options}}},
+	})
+	if err == nil || !strings.Contains(err.Error(), "the copy of stack shop") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }

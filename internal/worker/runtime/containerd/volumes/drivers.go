@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/stackcopies"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -42,14 +43,17 @@ func (v *record) external() bool { return v.Driver != "" || mountable(v.Options)
 // over a new local one, as with Docker. It waits for the named plugin at most for wait; the call goes on after that.
 func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask bool, wait time.Duration) (*record, string, error) {
 	_, unnamed := req.Labels[anonymousLabel]
-	v := s.get(req.Name)
-	if v == nil && req.Driver == "" && len(req.DriverOpts) == 0 && req.Name != "" && !unnamed {
+	v, source := s.get(req.Name), req.Labels[stackcopies.VolumeLabel]
+	if v == nil && req.Driver == "" && len(req.DriverOpts) == 0 && req.Name != "" && !unnamed && source == "" {
 		var err error
 		if v, err = s.adopt(ctx, req); err != nil {
 			return nil, "", err
 		}
 	}
 	switch {
+	case v != nil && v.external() && source != "":
+		return nil, "", model.Errorf(model.Conflict, "volume %s exists with a driver or its options, so the copy of stack %s could write to "+
+			"the data of that stack: give the copy another name, or remove the volume from this node", v.Name, source)
 	case v != nil && req.Driver != "" && !plugin.SameName(v.driver(), req.Driver):
 		return nil, "", model.Errorf(model.Conflict, "volume %s exists already with the driver %s, not %s: remove it, or choose another name",
 			v.Name, v.driver(), req.Driver)
