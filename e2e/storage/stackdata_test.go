@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,16 +12,19 @@ import (
 // TestStackData backs up, moves, restores and reverts a stack by its name. Its data is on two nodes.
 func TestStackData(t *testing.T) {
 	t.Parallel()
-	s, uploads := newBackupSwarm(t, 1, 1), t.TempDir()
+	s, uploads, code := newBackupSwarm(t, 1, 1), t.TempDir(), t.TempDir()
 	s.Docker(t, "m1", "node", "update", "--availability", "pause", "w1")
-	p := s.NewProject(t, "shop", strings.ReplaceAll(`
+	p := s.NewProject(t, "shop", strings.NewReplacer("UPLOADS", uploads, "CODE", code).Replace(`
 services:
   db: {image: IMAGE, command: [serve], volumes: ["rows:/data"]}
-  web: {image: IMAGE, command: [serve], volumes: ["UPLOADS:/data"]}
+  web: {image: IMAGE, command: [serve], volumes: ["UPLOADS:/data", "CODE:/code:ro"]}
 volumes: {rows: }
-`, "UPLOADS", uploads))
+`))
 	p.Must(t, "", harness.DeployAndWait)
 	write := func(word string) {
+		if err := os.WriteFile(filepath.Join(code, "file"), []byte(word), 0o644); err != nil {
+			t.Fatal(err)
+		}
 		for _, service := range []string{"shop_db", "shop_web"} {
 			s.ExecInTask(t, "m1", service, "sh", "-c", "echo "+word+" >/data/file")
 		}
@@ -44,6 +48,7 @@ volumes: {rows: }
 	s.must(t, "volume restore shop --replace --yes", "`skep volume revert shop`")
 	p.WantFiles(t, "db", "first\n", "/data/file")
 	wantFile(t, filepath.Join(uploads, "file"), "first\n")
+	wantFile(t, filepath.Join(code, "file"), "later")
 
 	s.refused(t, "volume revert shop --yes", "add --skip "+uploads)
 	s.must(t, "volume revert shop --yes --skip "+uploads, "done")

@@ -87,7 +87,7 @@ func databaseScenario(t *testing.T, s *servers) scenario {
 		wantBackup("trial_db")
 		project.Want(t, "skep rm trial --purge --yes", "removed volume trial_data")
 
-		project.Sh(t, "skep scale ledger_writer=0; skep backup now --state-only; skep volume restore ledger_data")
+		project.Sh(t, "skep scale ledger_writer=0; skep backup now --state-only; skep volume restore ledger --yes")
 		wantBackup("ledger_db")
 	}}
 }

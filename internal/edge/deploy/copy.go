@@ -149,11 +149,14 @@ func (p *Deployment) warnOfCopy(resp *skepv1.CopyStackDataResponse) {
 	}
 	switch {
 	case len(inputs) > 0:
-		note("the copy gets no variables or secrets of %s, but its data may expect the values of these: %s",
+		note("the copy gets no stored variables or secrets of %s, but its data may expect the values of these: %s",
 			p.o.DataFrom, strings.Join(inputs, "; "))
 	case resp.GetCreated():
-		note("the copy gets no variables or secrets of %s, but its data may expect their values, such as the password of a database",
+		note("the copy gets no stored variables or secrets of %s, but its data may expect their values, such as the password of a database",
 			p.o.DataFrom)
+	}
+	if resp.GetCreated() {
+		note("the copy reads the files that you deploy, including .env and secret files: check that they hold no keys of %s", p.o.DataFrom)
 	}
 }
 

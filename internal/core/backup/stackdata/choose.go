@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/restores"
@@ -41,6 +42,8 @@ func (d *Data) ToRestore(s *store.Snapshot, skip []string) (Choice, error) {
 			return obstacle{why: "its backup is a dump, which `skep volume dump " + it.GetService() + "` prints"}
 		case it.IsExcluded():
 			return obstacle{it.GetReason(), true}
+		case it.isReadOnlyDirectory() && isUp(s.Node(it.GetNodeId())): // usually code or settings, and no revert could bring it back
+			return obstacle{"the stack only reads it: to restore it, run `skep volume restore " + printable.Command(it.GetName()) + "`", true}
 		case !hasBackup && it.GetReason() != "":
 			return obstacle{why: "it has no backup: " + it.GetReason()}
 		case it.GetNodeId() == "":
@@ -52,6 +55,12 @@ func (d *Data) ToRestore(s *store.Snapshot, skip []string) (Choice, error) {
 		}
 	})
 }
+
+func (it Item) isReadOnlyDirectory() bool {
+	return it.GetKind() == skepv1.Place_DIRECTORY && !it.IsWritten
+}
+
+func isUp(n *api.Node) bool { return n != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN }
 
 // ToMove is like ToRestore, for a move to the node with an ID.
 func (d *Data) ToMove(nodeID string, skip []string) (Choice, error) {

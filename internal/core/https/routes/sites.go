@@ -258,7 +258,8 @@ func (e evaluation) conflict(site *Site, host, path string, redirect bool) error
 	case use == nil:
 		return nil
 	case use.stack != site.Stack:
-		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another name, or remove the route there first. "+
+		return model.Errorf(model.Exists, "host %s is in use by another stack: choose another host name (for a staging copy, write "+
+			"it as a variable), or remove the route there first. "+
 			"If that is this project under its former name, deploy with --name STACK, which has its data", host)
 	case use.paths[path] != "":
 		return model.Errorf(model.Exists, "%s%s is in use by service %s: choose another host or path, or remove it there first "+

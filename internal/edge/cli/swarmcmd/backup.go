@@ -36,7 +36,7 @@ func backupCommand(a *cmdutil.App) *cobra.Command {
     List its backups                         skep volume backups STACK
     Restore its database                     skep volume restore SERVICE
     Restore all of its data                  skep volume restore STACK
-    Take that restore back                   skep volume revert STACK
+    Take that back, for its volumes          skep volume revert STACK
     Start a staging copy on its backups      skep deploy --name staging --data-from STACK
     Recover a lost swarm on a new server     skep backup restore --from LOCATION -i recovery.key
 
