@@ -37,7 +37,11 @@ import (
 
 // database returns the spec of the service db of a stack.
 func database(stack, volume string, edits ...edit) *api.ServiceSpec {
-	return fixture.Spec(stack+"_db", append([]edit{fixture.WithLabel(stackname.Label, stack), withMount(api.Mount_VOLUME, volume)}, edits...)...)
+	declared := fixture.WithContainer(func(c *api.ContainerSpec) { // as a volume that is not external
+		c.Mounts[0].VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{stackname.Label: stack}}
+	})
+	common := []edit{fixture.WithLabel(stackname.Label, stack), withMount(api.Mount_VOLUME, volume), declared}
+	return fixture.Spec(stack+"_db", append(common, edits...)...)
 }
 
 // addDatabase gives shop a volume with a backup.
