@@ -46,10 +46,13 @@ func TestStatusAfterQuorumLoss(t *testing.T) {
 		w.initSwarm(3)
 		a := deploy(w, seed)
 		victim := a.machines[4]
-		a.change("files", func(s *swarm.TaskSpec) {
+		a.change("web", func(s *swarm.TaskSpec) { // it has no data, which would keep it on another node
 			s.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + victim.name}}
 		})
 		a.sleep(30 * time.Second)
+		if on := a.together(servers["web"], "web"); on != victim {
+			a.t.Fatalf("web runs on %s", on.name)
+		}
 		a.list = []*outage{
 			{m: a.machines[2], kind: daemonPaused, lasts: 10 * time.Second},
 			{m: a.machines[0], kind: daemonPaused, begin: 1700 * time.Millisecond, lasts: 10 * time.Second},
