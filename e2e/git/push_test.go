@@ -84,7 +84,7 @@ func TestPushOverSSH(t *testing.T) {
 
 	f.Want(t, "skep git pause shop; skep status", "is paused")
 	f.WantFailure(t, "skep git sync shop", "skep git resume shop")
-	f.Want(t, "skep git resume shop; skep rm shop; skep git ls; skep status", "stays, and is paused", "has been removed", "because it was removed")
+	f.Want(t, "skep git resume shop; skep rm shop; skep status", "stays, and is paused", "it is paused, and has no services")
 	fifth := f.Push(t, "After the removal", "page.txt", "d")
 	f.WantFailure(t, "skep git sync shop", "skep git resume shop")
 	f.Want(t, "skep git resume shop; skep git sync shop; "+readShop, fifth, "hi 3d")

@@ -114,8 +114,12 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 			contents, _ = skepclient.New(d).GetStackContents(ctx, &skepv1.GetStackContentsRequest{Stack: stack})
 		},
 		func() { copied, _ = skepclient.New(d).GetStackCopy(ctx, &skepv1.GetStackCopyRequest{Stack: stack}) })
+	remains := deploy.DescribeKept(stack, contents)
+	if copied.GetSource() != "" {
+		remains = append(remains, "it stays "+deploy.DescribeCopy(copied))
+	}
 	if len(objects) == 0 && !contents.GetHasGitConnection() {
-		return r, noStack(ctx, d, stack, hasRemains(contents))
+		return r, noStack(ctx, d, stack, len(remains) > 0)
 	}
 	if err := deploy.PauseGit(ctx, skepclient.New(d), stack, contents); err != nil {
 		return r, err
@@ -124,20 +128,12 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	if err := deploy.Remove(ctx, d, stack, objects, a.Infof); err != nil {
 		return r, err
 	}
-	kept = append(kept, deploy.DescribeKept(stack, contents)...)
-	if copied.GetSource() != "" {
-		kept = append(kept, "it stays "+deploy.DescribeCopy(copied))
-	}
+	kept = append(kept, remains...)
 	printEach(a, kept)
 	if len(kept) > 0 {
 		a.Infof("`skep rm %s --purge` deletes its volumes, variables and secrets", stack)
 	}
 	return r, nil
-}
-
-// hasRemains reports whether the swarm has records of a stack.
-func hasRemains(contents *skepv1.StackContents) bool {
-	return len(contents.GetVariables()) > 0 || contents.GetHasRecords() || contents.GetHasGitConnection()
 }
 
 func servicesAmong(objects []deploy.Object) (names []string) {

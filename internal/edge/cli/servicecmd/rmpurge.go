@@ -69,7 +69,8 @@ func planPurge(ctx context.Context, d *client.Client, stack string) (*purge, err
 	if err != nil {
 		return nil, err
 	}
-	if len(all)+len(p.ownVolumes()) == 0 && !hasRemains(p.contents) {
+	hasRecords := len(p.contents.GetVariables()) > 0 || p.contents.GetHasRecords() || p.contents.GetHasGitConnection()
+	if len(all)+len(p.ownVolumes()) == 0 && !hasRecords {
 		return nil, noStack(ctx, d, stack, false)
 	}
 	p.objects, p.shared = deploy.ForPurge(all, p.contents.GetUsedElsewhere())
@@ -165,7 +166,8 @@ func printPurges(a *cmdutil.App, purges []*purge) error {
 	return nil
 }
 
-// run deletes the data before the secrets and variables: if it is interrupted, the data that is left still has its passwords.
+// run deletes the data before the secrets and variables: if it is interrupted, the data that is left still has its
+// passwords.
 func (p *purge) run(ctx context.Context, a *cmdutil.App, d *client.Client, timeout time.Duration) error {
 	api := skepclient.New(d)
 	if err := p.stopGit(ctx, a, api); err != nil {
