@@ -137,7 +137,7 @@ volumes: {slot: {name: "slot-{{.Task.Slot}}"}}
 		t.Error("the command that completes the copy says that it is incomplete")
 	}
 	wantOutput(t, e, `echo $(skep exec staging_web cat /data/static/f /static/f /app.db /anonymous/f
-		for n in 1 2; do skep exec staging_db.$n cat /data/f; done)`, "static static file anonymous slot1 slot2")
+		for n in 1 2; do skep exec staging_db.$n cat /data/f; done)`, "static static file anonymous slot1 slot2") //nolint:dupword // two files
 	e.Sh(t, `skep exec staging_web sh -c 'echo copy >/app.db; echo copy >/data/static/f'; test "$(cat app.db data/static/f | xargs)" = "file static"`)
 
 	wantOutput(t, e, "skep rm staging; skep deploy --name staging; skep exec staging_web cat /static/f", "it stays a copy", "copy\n")

@@ -41,21 +41,21 @@ func TestStackRestoreStopsOnce(t *testing.T) {
 		hangAt := func(call string) { s.replaceLeader("", call) }
 		hangAt("RESTORE shop_files")
 		s.contains(s.restore(new(skepv1.RestoreStackRequest)), "<nil>")
-		if s.want("later later free free"); s.stopped() > 0 {
+		if s.want("later", "later", "free", "free"); s.stopped() > 0 {
 			t.Fatal("a task was stopped before all backups were read")
 		}
 		s.contains(s.restore(new(skepv1.RestoreStackRequest)), "the restore of stack shop is in progress")
 		hangAt("LOCK shop_files")
-		if s.want("later later held held"); s.stopped() != 2 {
+		if s.want("later", "later", "held", "held"); s.stopped() != 2 {
 			t.Fatal("the tasks were not stopped")
 		}
 		hangAt("INSTALL shop_files")
-		s.want("first later held held")
+		s.want("first", "later", "held", "held")
 		hangAt("")
-		s.want("first first free free")
+		s.want("first", "first", "free", "free")
 
 		s.contains(s.revert(), "before the restore of stack shop")
-		s.want("later later free free")
+		s.want("later", "later", "free", "free")
 		s.contains(s.revert(), "has no move or restore to take back")
 	})
 }
@@ -66,7 +66,7 @@ func TestStackRestoreFailsAsAWhole(t *testing.T) {
 			s.change(func() { s.broken = call })
 			s.contains(s.restore(new(skepv1.RestoreStackRequest)), "<nil>")
 			s.pass(2 * time.Minute)
-			s.want("later later free free")
+			s.want("later", "later", "free", "free")
 			s.contains(transfers.List(s.state.View()), "FAILED", "of volume shop_files on node hostn2 has failed")
 		})
 	}
@@ -80,7 +80,7 @@ func TestCancelOfOnePartEndsStackRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.pass(time.Minute)
-		s.want("later later free free")
+		s.want("later", "later", "free", "free")
 	})
 }
 
@@ -88,29 +88,29 @@ func TestIncompleteStackRestore(t *testing.T) {
 	for name, goOn := range map[string]func(*stackSwarm){
 		"reverted": func(s *stackSwarm) {
 			s.contains(s.revert(), "<nil>")
-			s.want("later later free free")
+			s.want("later", "later", "free", "free")
 		},
 		"repeated, and then reverted": func(s *stackSwarm) {
 			s.contains(s.restore(new(skepv1.RestoreStackRequest)), "<nil>")
-			s.want("first first free free")
+			s.want("first", "first", "free", "free")
 			s.contains(s.revert(), "<nil>")
-			s.want("later later free free")
+			s.want("later", "later", "free", "free")
 		},
 		"repeated in vain": func(s *stackSwarm) {
 			s.change(func() { s.broken = "LOCK shop_files" })
 			s.contains(s.restore(new(skepv1.RestoreStackRequest)), "<nil>")
-			s.want("first later held held")
+			s.want("first", "later", "held", "held")
 		},
 		"accepted": func(s *stackSwarm) {
 			s.contains(s.revert("shop_data"), "goes on with the data as it is")
-			s.want("first later free free")
+			s.want("first", "later", "free", "free")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, func(s *stackSwarm) {
 				s.change(func() { s.broken = "INSTALL shop_files" })
 				s.restore(new(skepv1.RestoreStackRequest))
-				s.want("first later held held")
+				s.want("first", "later", "held", "held")
 				s.contains(holds.OfStack(s.state.View(), "shop").GetText(), "incomplete", "`skep volume revert shop`")
 				_, err := s.mover.RevertStack(fixture.As(s.Context(), "bert"), &skepv1.RevertStackRequest{Stack: "shop"})
 				s.contains(err, "outside the scope")
@@ -129,7 +129,7 @@ func TestFirstPartOfStackRestoreFails(t *testing.T) {
 		s.replaceLeader("INSTALL shop_data", "INSTALL shop_files")
 		s.pass(30 * time.Second)
 		s.replaceLeader("", "")
-		s.want("later first held held")
+		s.want("later", "first", "held", "held")
 	})
 }
 
@@ -142,7 +142,7 @@ func TestFailedStackRestoreWaitsForNoOtherNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.pass(10 * time.Second)
-		s.want("later later free held")
+		s.want("later", "later", "free", "held")
 		s.contains(s.revert(), "`skep nodes rm hostn2`")
 	})
 }
@@ -177,7 +177,7 @@ func TestPurgeEndsHoldOfStack(t *testing.T) {
 	withBackups(t, func(s *stackSwarm) {
 		s.replaceLeader("INSTALL shop_files", "")
 		s.restore(new(skepv1.RestoreStackRequest))
-		s.want("first later held held")
+		s.want("first", "later", "held", "held")
 		_, err := s.state.Update(s.Context(), func(tx *store.Tx) error {
 			return errors.Join(tx.Remove(model.Services, "shop_db"), tx.Remove(model.Services, "shop_web"))
 		})
@@ -215,10 +215,10 @@ func TestIncompleteStackRevert(t *testing.T) {
 		s.restore(new(skepv1.RestoreStackRequest))
 		s.change(func() { s.broken = "INSTALL shop_files" })
 		s.revert()
-		s.want("later first held held")
+		s.want("later", "first", "held", "held")
 		s.change(func() { s.broken = "" })
 		s.revert()
-		s.want("later later free free")
+		s.want("later", "later", "free", "free")
 	})
 }
 
@@ -227,13 +227,13 @@ func TestStackRestorePrefersBackupsOfOneRequest(t *testing.T) {
 		s.pass(2 * time.Hour)
 		s.backUpService("shop_db")
 		s.contains(s.restore(new(skepv1.RestoreStackRequest)), "shop_data has a newer backup")
-		s.want("first first free free")
+		s.want("first", "first", "free", "free")
 		s.contains(s.restore(&skepv1.RestoreStackRequest{At: timestamppb.Now()}), "2.0 hours apart")
-		s.want("later first free free")
+		s.want("later", "first", "free", "free")
 		s.write("last")
 		s.backUpService("shop_web")
 		s.restore(new(skepv1.RestoreStackRequest))
-		s.want("later last free free")
+		s.want("later", "last", "free", "free")
 		s.contains(s.restore(&skepv1.RestoreStackRequest{At: timestamppb.New(time.Unix(1, 0))}), "nothing was changed", "no backup")
 	})
 }
@@ -254,12 +254,12 @@ func TestStackDataThatCannotTakePart(t *testing.T) {
 			s.write("later")
 			s.contains(s.restore(new(skepv1.RestoreStackRequest)), want, "add --skip "+service.mounts)
 			s.contains(s.restore(&skepv1.RestoreStackRequest{Skip: []string{"typo"}}), `--skip "typo" is no volume`)
-			s.want("later later free free")
+			s.want("later", "later", "free", "free")
 			s.contains(s.restore(&skepv1.RestoreStackRequest{Skip: []string{service.mounts}}), "<nil>", service.mounts)
 			if service.mounts == "shop_files" {
-				s.want("first later free free")
+				s.want("first", "later", "free", "free")
 			} else {
-				s.want("first first free free")
+				s.want("first", "first", "free", "free")
 			}
 		})
 	}

@@ -216,7 +216,7 @@ func (s *stackSwarm) answer(call *skepv1.VolumeCall) (_ *skepv1.VolumeReply, isS
 }
 
 // want checks the word in shop_data and in shop_files, and whether the next tasks of their services may start.
-func (s *stackSwarm) want(want string) {
+func (s *stackSwarm) want(want ...string) {
 	s.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +225,7 @@ func (s *stackSwarm) want(want string) {
 		isHeld := volumes.Locate(s.state.View(), s.state.View().Task(name)).Held != ""
 		got = append(got, map[bool]string{false: "free", true: "held"}[isHeld])
 	}
-	if strings.Join(got, " ") != want {
+	if !slices.Equal(got, want) {
 		s.Fatalf("got %v, want %s; the transfers are %v", got, want, transfers.List(s.state.View()))
 	}
 }

@@ -67,7 +67,8 @@ func (m *Mover) StartGroup(
 	return resp, nil
 }
 
-// awaitParts records that the nodes have done the step of a transfer, and returns when the rest of its group may go on too.
+// awaitParts records that the nodes have done the step of a transfer, and returns when the rest of its group may go on
+// too.
 func (r *run) awaitParts(ctx context.Context) error {
 	if !transfers.AwaitsParts(r.t) {
 		return nil

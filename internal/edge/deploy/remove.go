@@ -139,7 +139,8 @@ func DescribeKept(stack string, contents *skepv1.StackContents) (lines []string)
 
 // DescribeKeptGit says what becomes of the git connection of a removed stack.
 func DescribeKeptGit(stack string) string {
-	return fmt.Sprintf("its git connection stays, and is paused: `skep git resume %s` deploys it again, and `skep git rm %[1]s` deletes it", stack)
+	return fmt.Sprintf("its git connection stays, and is paused: `skep git resume %s` deploys it again, "+
+		"and `skep git rm %[1]s` deletes it", stack)
 }
 
 // ForPurge divides the objects of a stack into those that a purge removes, rotated secrets included, and those that

@@ -98,5 +98,5 @@ secrets: {key: {name: shop_key, file: compose.yaml}}`), 0o600))
 	check(t, projectfiles.Isolate(stack, &skepv1.StackCopy{Stack: "s", Source: "shop"}))
 	c := stack.Services[0].Spec.TaskTemplate.ContainerSpec
 	got := []string{stack.Configs[0].Spec.Name, c.Configs[0].ConfigName, c.Configs[1].ConfigName, stack.Secrets[0].Spec.Name, c.Secrets[0].SecretName}
-	expect(t, strings.Join(got, " "), "s_nginx s_nginx shared s_shop_key s_shop_key")
+	expect(t, strings.Join(got, " "), "s_nginx s_nginx shared s_shop_key s_shop_key") //nolint:dupword // object and reference
 }

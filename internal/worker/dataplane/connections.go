@@ -77,7 +77,8 @@ func (d *Dataplane) planSweeps(list []netplan.End) (sweeps []sweep, err error) {
 	return sweeps, err
 }
 
-// takeUnended returns the addresses whose sweep has failed in the last update, and that no other task has. Callers hold mu.
+// takeUnended returns the addresses whose sweep has failed in the last update, and that no other task has. Callers hold
+// mu.
 func (d *Dataplane) takeUnended() []netplan.End {
 	list := d.unended
 	d.unended = nil

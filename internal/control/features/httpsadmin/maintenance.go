@@ -27,8 +27,8 @@ import (
 // confirmTimeout is how long SetMaintenance waits for the routers. It is below the timeout of the call.
 const confirmTimeout = 10 * time.Second
 
-// SetMaintenance begins, changes or ends the maintenance of a stack in the caller's scope. It waits for the routers even if
-// nothing changes, so that it can be repeated after an interruption.
+// SetMaintenance begins, changes or ends the maintenance of a stack in the caller's scope. It waits for the routers
+// even if nothing changes, so that it can be repeated after an interruption.
 func (h *Server) SetMaintenance(ctx context.Context, req *skepv1.SetMaintenanceRequest) (*skepv1.SetMaintenanceResponse, error) {
 	stack := req.GetStack()
 	wanted, err := wantedMaintenance(req)

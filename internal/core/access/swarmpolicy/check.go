@@ -98,7 +98,9 @@ func Transfers(s *store.Snapshot, before teams.Owners) []Transfer {
 		}
 	}
 	for _, kept := range []struct{ kind, what string }{
-		{model.VariablesKind, "variable set"}, {model.GitKind, "git connection"}, {model.MaintenanceKind, "maintenance page"},
+		{model.VariablesKind, "variable set"},
+		{model.GitKind, "git connection"},
+		{model.MaintenanceKind, "maintenance page"},
 		{model.StackCopyKind, "copy record"},
 	} {
 		for r := range s.Whole().Below(kept.kind) { // these outlive their stack

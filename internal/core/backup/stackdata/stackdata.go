@@ -71,7 +71,8 @@ func Exists(s *store.Snapshot, stack string) bool {
 	return stack != "" && (hasBackups || len(Services(s, stack))+len(transfers.OfStack(s, stack)) > 0 || holds.OfStack(s, stack) != nil)
 }
 
-// Namesake returns the replica, as SERVICE.SLOT, that a name selects as that of a service or a volume; "" if there is none.
+// Namesake returns the replica, as SERVICE.SLOT, that a name selects as that of a service or a volume; "" if there is
+// none.
 func Namesake(s *store.Snapshot, name string) string {
 	record, err := volumes.Resolve(s, name)
 	first := &skepv1.Slot{Service: name, Slot: 1}

@@ -68,7 +68,8 @@ func Remove(tx *store.Tx, owner, id string) error {
 	return nil
 }
 
-// Release takes some places of a node out of the holds for that node or for any, and deletes the holds that have no others.
+// Release takes some places of a node out of the holds for that node or for any, and deletes the holds that have no
+// others.
 func Release(tx *store.Tx, random io.Reader, nodeID string, places []string) error {
 	isReleased := func(place string) bool { return slices.Contains(places, place) }
 	for _, h := range records().List(tx.Snapshot().Whole(), "") {

@@ -216,8 +216,8 @@ type StackRevert struct {
 	Irreversible []string
 }
 
-// RevertOfStack returns the revert of a stack. If a restore was repeated to complete it, that leads to the data from before
-// the first attempt.
+// RevertOfStack returns the revert of a stack. If a restore was repeated to complete it, that leads to the data from
+// before the first attempt.
 func RevertOfStack(s *store.Snapshot, stack string) (r StackRevert) {
 	all, list := List(s), OfStack(s, stack)
 	for _, t := range list {

@@ -82,7 +82,7 @@ To replace the credentials, run skep secret rotate.`,
 				printCoverage(c.Context(), a)
 			}
 			if err != nil && out != "" {
-				return fmt.Errorf("%w\n%s has a new key, which opens no existing backups: give it with --key instead of -o in the next attempt", err, out)
+				return fmt.Errorf("%w\n%s has a new key, which opens no existing backups: in the next attempt, give it with --key", err, out)
 			}
 			return err
 		},
