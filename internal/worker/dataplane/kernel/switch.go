@@ -196,7 +196,7 @@ func (f *Switch) ensureVXLAN(
 		// Made from the namespace that its socket stays in.
 		made := *want
 		made.Namespace, made.PortLow, made.PortHigh = netlink.NsFd(int(f.NS)), FirstSourcePort, LastSourcePort
-		switch err := sockets.LinkAdd(&made); {
+		switch err := addVXLAN(sockets, &made); {
 		case errors.Is(err, syscall.EEXIST), errors.Is(err, syscall.EADDRINUSE):
 			// The kernel delivers packets to only one device for each port and VNI.
 			return nil, fmt.Errorf("make %s: UDP port %d of this machine belongs to another program's overlay networks, "+
