@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
@@ -184,7 +183,7 @@ func (c *Controller) restoreUnit(
 	}
 	r.preferred, r.Target = preferred, unit[0].GetTarget()
 	from := s.Node(unit[0].GetNodeId())
-	isLost := from == nil || from.GetStatus().GetState() == api.NodeStatus_DOWN
+	isLost := unit[0].IsLost(s)
 	for _, it := range unit {
 		if err := r.add(ctx, &o, it.GetName(), isLost); err != nil {
 			if strings.Contains(err.Error(), "--backup") {

@@ -41,7 +41,7 @@ func (s *Stack) mounts(p *types.Project, at string, c types.ServiceConfig) ([]mo
 		s.Notes = append(s.Notes, at+".use_api_socket: the service gets the socket of its node, "+
 			"but not your registry credentials: pass them as a secret")
 	}
-	slices.SortStableFunc(out, func(a, b mount.Mount) int { return strings.Compare(a.Target, b.Target) })
+	SortMounts(out)
 	return out, errors.Join(errs...)
 }
 
@@ -279,6 +279,11 @@ func (s *Stack) configRefs(p *types.Project, at string, c types.ServiceConfig) (
 	}
 	slices.SortFunc(out, compareConfigs)
 	return out, nil
+}
+
+// SortMounts orders the mounts of a container by their targets, so that equal sets compare equal.
+func SortMounts(list []mount.Mount) {
+	slices.SortStableFunc(list, func(a, b mount.Mount) int { return strings.Compare(a.Target, b.Target) })
 }
 
 // SortReferences orders the secrets and configs of a container, so that equal sets compare equal.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
@@ -36,7 +35,7 @@ func (p *Plan) Apply() {
 			}
 		}
 		// The order is that of a compose file which declares the same objects, such as the one that the web UI shows.
-		slices.SortStableFunc(c.Mounts, func(a, b mount.Mount) int { return strings.Compare(a.Target, b.Target) })
+		compose.SortMounts(c.Mounts)
 		compose.SortReferences(c)
 		dropRelabeling(p.stack, service)
 	}

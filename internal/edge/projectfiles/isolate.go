@@ -44,7 +44,7 @@ func Isolate(stack *compose.Stack, record *skepv1.StackCopy) error {
 				dirs.replace(stack.Name, service, b)
 			}
 		}
-		slices.SortStableFunc(containerOf(service.Spec).Mounts, func(a, b mount.Mount) int { return strings.Compare(a.Target, b.Target) })
+		compose.SortMounts(containerOf(service.Spec).Mounts)
 		dropRelabeling(stack, service)
 	}
 	return nil

@@ -42,7 +42,7 @@ func (d *Data) ToRestore(s *store.Snapshot, skip []string) (Choice, error) {
 			return obstacle{why: "its backup is a dump, which `skep volume dump " + it.GetService() + "` prints"}
 		case it.IsExcluded():
 			return obstacle{it.GetReason(), true}
-		case it.isReadOnlyDirectory() && isUp(s.Node(it.GetNodeId())): // usually code or settings, and no revert could bring it back
+		case it.isReadOnlyDirectory() && !it.IsLost(s): // usually code or settings, and no revert could bring it back
 			return obstacle{"the stack only reads it: to restore it, run `skep volume restore " + printable.Command(it.GetName()) + "`", true}
 		case !hasBackup && it.GetReason() != "":
 			return obstacle{why: "it has no backup: " + it.GetReason()}
@@ -60,7 +60,11 @@ func (it Item) isReadOnlyDirectory() bool {
 	return it.GetKind() == skepv1.Place_DIRECTORY && !it.IsWritten
 }
 
-func isUp(n *api.Node) bool { return n != nil && n.GetStatus().GetState() != api.NodeStatus_DOWN }
+// IsLost reports whether the node of an item is down, or is not in the swarm.
+func (it Item) IsLost(s *store.Snapshot) bool {
+	n := s.Node(it.GetNodeId())
+	return n == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN
+}
 
 // ToMove is like ToRestore, for a move to the node with an ID.
 func (d *Data) ToMove(nodeID string, skip []string) (Choice, error) {
