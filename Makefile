@@ -362,6 +362,11 @@ bench-storage: deps-bench-storage build ## measure moves of volumes beside rsync
 bench-push: deps-full-git e2e-programs ## measure the time from a git push until examples/webapp serves it, in five minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBenchPush$$' ./e2e/git
 
+.PHONY: bench-history
+bench-history: deps-swarm build ## measure the size of the usage history, and the time to write and read it (root)
+	$(GO) test $(TESTFLAGS) -run '^$$' -bench . ./internal/worker/usagelog
+	SKEP_BENCH=1 $(GO) test $(TESTFLAGS) -count=1 -v -run '^TestBenchHistory$$' ./e2e/https
+
 .PHONY: bench-quick
 bench-quick: deps-swarm build ## print the figures that regress most easily, in three minutes (root)
 	$(GO) run ./bench -bin $(BIN) -out $(BIN)/bench -only idle,start,leader,scale,connections -engines skep,runtime -pairs 3 -rounds 5 -nodes 1000

@@ -61,3 +61,16 @@ func (c *Client) Load(ctx context.Context, o LoadOptions) (*skepv1.LoadResponse,
 	query := params(map[string]any{"service": o.Service, "stack": o.Stack, "node": o.Node, "hour": o.Hour})
 	return call[skepv1.LoadResponse](ctx, c, get("/load", query))
 }
+
+// UsageHistoryOptions select a part of the usage history.
+type UsageHistoryOptions struct {
+	Service, Stack, Node string
+	// Since and Until are RFC 3339 times or seconds since 1970. They default to seven days ago and now.
+	Since, Until string
+}
+
+// UsageHistory returns the past resource usage of nodes and replicas, and the requests to routes.
+func (c *Client) UsageHistory(ctx context.Context, o UsageHistoryOptions) (*skepv1.UsageHistory, error) {
+	query := params(map[string]any{"service": o.Service, "stack": o.Stack, "node": o.Node, "since": o.Since, "until": o.Until})
+	return call[skepv1.UsageHistory](ctx, c, get("/load/history", query))
+}

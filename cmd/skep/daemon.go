@@ -40,6 +40,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/keeper"
 	"github.com/skep-dev/skep/internal/worker/router"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
@@ -138,7 +139,9 @@ func runNode(ctx context.Context, d daemonconfig.Daemon, p daemonProcess) error 
 	if err != nil {
 		return err
 	}
+	history := usagelog.New(filepath.Join(d.DataRoot, "history"), log)
 	https := router.New(router.Config{
+		History:    history,
 		Programs:   companions,
 		ExecDir:    filepath.Join(d.ExecRoot, "router"),
 		Dir:        filepath.Join(d.DataRoot, "router"),
@@ -275,6 +278,7 @@ func runNode(ctx context.Context, d daemonconfig.Daemon, p daemonProcess) error 
 		Attachments:      attachments,
 		Leases:           keep,
 		Router:           https,
+		History: history,
 	})
 	withTasks := d.StopTasks || errors.Is(context.Cause(ctx), node.ErrStopTasks)
 	cancel(nil)

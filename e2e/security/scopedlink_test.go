@@ -85,6 +85,13 @@ func TestTeamLink(t *testing.T) {
 			t.Errorf("%s does not show the user's service:\n%s", view, text)
 		}
 	}
+	harness.Eventually(t, time.Minute, "the usage history of the node", func() error {
+		_, text := ask("GET", pages+"load?node="+strings.TrimSpace(d.Docker(t, "info", "--format", "{{.Name}}")), nil)
+		if strings.Contains(text, "blog_web") {
+			t.Fatalf("it shows a service of another stack:\n%s", text)
+		}
+		return harness.Contains(text, "shop_web.1")
+	})
 	scale := url.Values{"action": {"scale"}, "service": {"blog_web"}, "tasks": {"2"}}
 	if status, text := ask("POST", pages+"plan", scale); status != http.StatusNotFound {
 		t.Errorf("scale a service of another stack: %d %s", status, text)

@@ -77,6 +77,9 @@ func newPages(t *testing.T) *pages {
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
 			return new(skepv1.LoadResponse), nil
 		},
+		History: func(context.Context, *store.Snapshot, load.HistoryQuery) (*skepv1.UsageHistory, error) {
+			return new(skepv1.UsageHistory), nil
+		},
 		Lines: p.log, LoadCompose: rejectWithFileNames,
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
 			return insight.Overview(ctx, s, noMembers{}, nil)

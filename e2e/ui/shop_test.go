@@ -69,6 +69,7 @@ var shopViews = [][3]string{
 	{"jobs", "jobs", "Run 1 succeeded"},
 	{"job", "service?name=shop_report", "Succeeded"},
 	{"routes", "routes", "Local authority"},
+	{"route", "route?name=shop.localhost", "Ready tasks"},
 	{"nodes", "nodes", "free"},
 	{"map", "nodes?view=map", "running"},
 	{"usage", "load", "Memory"},

@@ -35,6 +35,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	anonymousScenario,
 	networkScenario,
 	unstartableScenario,
+	historyScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under

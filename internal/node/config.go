@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/agent"
 	"github.com/skep-dev/skep/internal/worker/load"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
 
 // Config holds a daemon's settings and dependencies.
@@ -123,6 +124,8 @@ type Config struct {
 	Leases agent.Leases
 	// Router is the HTTPS router; nil for a node without one.
 	Router agent.Router
+	// History is the usage history, which the daemon fills and writes. It is nil for a node without usage metrics.
+	History *usagelog.Log
 	// CPUSeconds and Memory measure the tasks of an Engine whose containers have no cgroups, as in a simulation. They may
 	// be nil.
 	CPUSeconds load.CPUSource

@@ -103,11 +103,14 @@ func Run(ctx context.Context, cfg Config) error {
 		},
 	}
 	cpu := cfg.CPUSeconds
-	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
-		keeper := load.New(containers, cfg.DataRoot)
+	if containers, ok := cfg.Engine.(runtime.Lister); ok && cfg.History != nil { // test engines have no resource usage
+		keeper := load.New(containers, cfg.DataRoot, cfg.History)
+		cfg.tunnels[asked.HistoryHandler] = keeper.ServeHistory
 		cfg.tunnels[asked.Handler], cpu, cfg.Memory = keeper.Serve, keeper.CPUSeconds, keeper.Memory
 		cfg.Registry.MustRegister(load.NewTaskMetrics(containers))
 		group.Go(func() error { return keeper.Run(ctx) })
+		group.Go(func() error { return keeper.CountEvents(ctx, cfg.Engine.Events) })
+		group.Go(func() error { return cfg.History.Run(ctx) })
 	}
 	router, _ := cfg.Router.(load.Router)
 	cfg.tunnels[sampler.Handler] = load.UsageServer(cpu, router)

@@ -54,6 +54,9 @@ func (s *membership) uiConfig() *ui.Config {
 		Load: func(ctx context.Context, whole *store.Snapshot, q load.Query) (*skepv1.LoadResponse, error) {
 			return load.Ask(ctx, whole, q, s.Reach)
 		},
+		History: func(ctx context.Context, whole *store.Snapshot, q load.HistoryQuery) (*skepv1.UsageHistory, error) {
+			return load.History(ctx, whole, q, s.Reach)
+		},
 		Lines:       swarmlogs.New(s).Serve,
 		LoadCompose: compose.Sandbox{Program: s.cfg.Executable}.Load,
 		Overview: func(ctx context.Context, state *store.Snapshot) *skepv1.OverviewResponse {

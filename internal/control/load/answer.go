@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // response merges the nodes' responses.
@@ -15,7 +16,9 @@ func (a *asking) response(answers []*skepv1.LoadAnswer, failures []error) *skepv
 	out := new(skepv1.LoadResponse)
 	sums := map[string]*skepv1.ServiceLoad{}
 	for i, n := range a.nodes {
-		node := &skepv1.NodeLoad{Id: n.GetId(), Name: model.NodeName(n), Reserved: a.reserved(n), Has: amounts(n.GetDescription().GetResources())}
+		node := &skepv1.NodeLoad{
+			Id: n.GetId(), Name: model.NodeName(n), Reserved: reservedOn(a.state, n), Has: amounts(n.GetDescription().GetResources()),
+		}
 		out.Nodes = append(out.Nodes, node)
 		if failures[i] != nil {
 			node.Error = failures[i].Error()
@@ -126,11 +129,11 @@ func amounts(r *api.Resources) *skepv1.LoadAmounts {
 	return &skepv1.LoadAmounts{Cpus: float64(r.GetNanoCpus()) / 1e9, MemoryBytes: float64(r.GetMemoryBytes())}
 }
 
-// reserved sums the reservations of all tasks on a node, including those outside the user's scope: a node's
+// reservedOn sums the reservations of all tasks on a node, including those outside the user's scope: a node's
 // free capacity is the same for every user.
-func (a *asking) reserved(n *api.Node) *skepv1.LoadAmounts {
+func reservedOn(s *store.Snapshot, n *api.Node) *skepv1.LoadAmounts {
 	sum := new(skepv1.LoadAmounts)
-	for t := range a.state.Whole().TasksByNode(n.GetId()) {
+	for t := range s.Whole().TasksByNode(n.GetId()) {
 		if model.HoldsResources(t) {
 			add(sum, amounts(t.GetSpec().GetResources().GetReservations()))
 		}

@@ -1,7 +1,8 @@
 // Package load collects the resource usage of nodes and their containers on behalf of a user.
 //
 // It is stateless: each call queries the relevant nodes concurrently and reports those that have no metrics.
-// The response omits whatever is outside the user's scope. Package worker/load takes the measurements.
+// The response omits whatever is outside the user's scope. Package worker/load takes the measurements, and
+// worker/usagelog keeps a week of them.
 package load
 
 import (
@@ -66,11 +67,26 @@ func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*ske
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]*skepv1.LoadAnswer, len(a.nodes))
-	failures := make([]error, len(a.nodes))
+	answers, failures := askAll[skepv1.LoadAnswer](ctx, a.nodes, Handler, a.query, reach)
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return a.response(answers, failures), nil
+}
+
+// message is a pointer to the protocol buffer M.
+type message[M any] interface {
+	*M
+	proto.Message
+}
+
+// askAll sends a query to a handler on some nodes. For each node it returns an answer or an error.
+func askAll[M any, P message[M]](ctx context.Context, nodes []*api.Node, handler string, q proto.Message, reach Reach) ([]P, []error) {
+	answers := make([]P, len(nodes))
+	failures := make([]error, len(nodes))
 	slots := make(chan struct{}, atOnce)
 	var all sync.WaitGroup
-	for i, n := range a.nodes {
+	for i, n := range nodes {
 		if n.GetStatus().GetState() == api.NodeStatus_DOWN {
 			failures[i] = model.Errorf(model.Unavailable, "node %s is down", model.NodeName(n))
 			continue
@@ -78,33 +94,30 @@ func Ask(ctx context.Context, whole *store.Snapshot, q Query, reach Reach) (*ske
 		all.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			answers[i], failures[i] = ask(ctx, n, a.query, reach)
+			answers[i] = new(M)
+			failures[i] = ask(ctx, n, handler, q, answers[i], reach)
 		})
 	}
 	all.Wait()
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return a.response(answers, failures), nil
+	return answers, failures
 }
 
 // ask asks one node.
-func ask(ctx context.Context, n *api.Node, q *skepv1.LoadQuery, reach Reach) (*skepv1.LoadAnswer, error) {
+func ask(ctx context.Context, n *api.Node, handler string, q, answer proto.Message, reach Reach) error {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	answer := new(skepv1.LoadAnswer)
-	err := Exchange(ctx, reach, n.GetId(), Handler, q, answer)
+	err := Exchange(ctx, reach, n.GetId(), handler, q, answer)
 	switch {
 	case err == nil:
-		return answer, nil
+		return nil
 	case model.KindOf(err) == model.Unimplemented && model.Foreign(n.GetDescription()):
-		return nil, model.Errorf(model.Unimplemented, "node %s runs Docker Engine, which reports no usage metrics", model.NodeName(n))
+		return model.Errorf(model.Unimplemented, "node %s runs Docker Engine, which reports no usage metrics", model.NodeName(n))
 	case model.KindOf(err) == model.Unimplemented:
-		return nil, feature.Lacks(n)
+		return feature.Lacks(n)
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
-		return nil, model.Errorf(model.Unavailable, "node %s does not answer", model.NodeName(n))
+		return model.Errorf(model.Unavailable, "node %s does not answer", model.NodeName(n))
 	default:
-		return nil, err
+		return err
 	}
 }
 
@@ -173,10 +186,11 @@ func newAsking(s *store.Snapshot, q Query) (*asking, error) {
 		a.query.ServiceIds = []string{"none"} // an empty list means all
 	}
 	slices.Sort(a.query.ServiceIds)
-	slices.SortFunc(a.nodes, func(x, y *api.Node) int {
-		return cmp.Or(cmp.Compare(model.NodeName(x), model.NodeName(y)), cmp.Compare(x.GetId(), y.GetId()))
-	})
 	return a, nil
+}
+
+func compareNodes(x, y *api.Node) int {
+	return cmp.Or(cmp.Compare(model.NodeName(x), model.NodeName(y)), cmp.Compare(x.GetId(), y.GetId()))
 }
 
 // choose finds the services and nodes that a query selects.
@@ -198,18 +212,16 @@ func (a *asking) choose(q Query) error {
 	default:
 		return model.Errorf(model.NotFound, "stack %s not found", q.Stack)
 	}
-	for n := range a.state.Nodes() {
-		if q.Node != "" && q.Node != n.GetId() && !strings.EqualFold(q.Node, n.GetDescription().GetHostname()) {
-			continue
-		}
+	nodes, err := nodesNamed(a.state, q.Node)
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
 		if a.services == nil || a.has(n) {
 			a.nodes = append(a.nodes, n)
 		} else if q.Node != "" {
 			return model.Errorf(model.NotFound, "node %s has none of these tasks", q.Node)
 		}
-	}
-	if q.Node != "" && len(a.nodes) == 0 {
-		return model.Errorf(model.NotFound, "node %s not found", q.Node)
 	}
 	return nil
 }

@@ -76,6 +76,7 @@ func TestOutput(t *testing.T) {
 		"history web 10 new", "history s", "--json history s", "history s 1 2", "rollback s --plan", "rollback s 1 --detach",
 		"pause web", "resume web", "run --cancel report", "run --cancel --detach report", "--json run --cancel report",
 		"logs s_a", "logs id-s_a-t1", "logs --raw s_a", "logs nothing", "top", "top web --sort memory", "top --sort age", "top --hour",
+		"top --since 7d --sort memory", "top --since yesterday", "top --hour --since 1h",
 		"top nothing", "--json top", "net check", "net check clean", "net check nothing", "allow", "allow privileged", "disallow",
 		"net encrypt", "--json net encrypt",
 		"defaults ls", "defaults set read-only --plan", "defaults set read-only cap-drop=ALL --stack shop", "defaults rm read-only=true",

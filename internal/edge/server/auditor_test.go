@@ -71,6 +71,9 @@ func withMarkers(t *testing.T) (a *server.API, task string) {
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
 			return new(skepv1.LoadResponse), nil
 		},
+		History: func(context.Context, *store.Snapshot, load.HistoryQuery) (*skepv1.UsageHistory, error) {
+			return new(skepv1.UsageHistory), nil
+		},
 	}})
 	fill := strings.NewReplacer("MARK", marker, "DATA", base64.StdEncoding.EncodeToString([]byte(marker))).Replace
 	post := func(path, body string, want int) {

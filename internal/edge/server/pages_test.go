@@ -71,6 +71,9 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
 			return new(skepv1.LoadResponse), nil
 		},
+		History: func(context.Context, *store.Snapshot, load.HistoryQuery) (*skepv1.UsageHistory, error) {
+			return new(skepv1.UsageHistory), nil
+		},
 		LoadCompose: func(ctx context.Context, file, name string, with compose.Attachments) (*compose.Stack, error) {
 			dir := filepath.Join(t.TempDir(), "_") // as in the sandbox, the directory gives the stack no name
 			if err := os.Mkdir(dir, 0o700); err != nil {

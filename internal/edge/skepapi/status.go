@@ -46,6 +46,17 @@ func (a *API) statusEndpoints() []Endpoint {
 				{"hour", Boolean, "Add the samples of the last hour."},
 			},
 		}, a.load),
+		handle(Endpoint{
+			Pattern: "GET /skep/v1/load/history", Role: users.Viewer, Scope: httpapi.Filtered,
+			Doc: "Returns up to seven days of resource usage and requests, as `skep top --since`.",
+			Query: []Param{
+				{"service", String, "Only this service."},
+				{"stack", String, "Only this stack."},
+				{"node", String, "Only this node."},
+				{"since", String, "An RFC 3339 time or seconds since 1970. The default is seven days ago."},
+				{"until", String, "An RFC 3339 time or seconds since 1970. The default is now."},
+			},
+		}, a.usageHistory),
 		{
 			Pattern: "GET /skep/v1/logs", Role: users.Viewer, Scope: httpapi.Filtered, Produces: "application/x-ndjson",
 			Response: reflect.TypeFor[client.LogLine](), Handler: swarmlogs.New(a.Manager).Serve,
@@ -132,4 +143,26 @@ func (a *API) load(r *http.Request, _ *noBody) (*skepv1.LoadResponse, error) {
 	q := r.URL.Query()
 	query := load.Query{Service: q.Get("service"), Stack: q.Get("stack"), Node: q.Get("node"), Hour: httpapi.Bool(r, "hour")}
 	return load.Ask(r.Context(), cursor.Snapshot(), query, a.Manager.Reach)
+}
+
+// usageHistory asks the nodes directly, as load does.
+func (a *API) usageHistory(r *http.Request, _ *noBody) (*skepv1.UsageHistory, error) {
+	q := r.URL.Query()
+	since, err := swarmlogs.Moment(q, "since")
+	if err != nil {
+		return nil, err
+	}
+	until, err := swarmlogs.Moment(q, "until")
+	if err != nil {
+		return nil, err
+	}
+	query := load.HistoryQuery{Service: q.Get("service"), Stack: q.Get("stack"), Node: q.Get("node"), Since: since.AsTime()}
+	if until != nil {
+		query.Until = until.AsTime()
+	}
+	cursor, err := a.Manager.Follow()
+	if err != nil {
+		return nil, err
+	}
+	return load.History(r.Context(), cursor.Snapshot(), query, a.Manager.Reach)
 }

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -9,206 +8,193 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/status/usagehistory"
 )
 
 const (
 	// plotWidth and plotHeight are the units of a chart's SVG, and sparkPoints the number of points of a sparkline.
 	plotWidth, plotHeight, sparkPoints = 120, 40, 30
-	// perMinute is the number of samples in a minute.
-	perMinute = load.Hour / 60
 	// leastCPU is the smallest scale of a CPU chart, so that an idle service does not look busy.
 	leastCPU = 0.1
 )
 
-// chart is the recent history of one figure.
+// chartGroup is a row of charts with one time axis and the same marks.
+type chartGroup struct {
+	Name   cell
+	Charts []chart
+	Marks  []chartMark
+	// Span is the time at the left of the plots.
+	Span string
+}
+
+// chart is the history of one figure.
 type chart struct {
-	Name, Now, Note string
-	// Top is the value at the top of the plot, and Span the time at its left.
-	Top, Span string
+	// Value is the peak or the total, which Note explains.
+	Name, Value string
+	Note        cell
+	// Top is the value at the top of the plot.
+	Top string
 	// Summary is a text alternative to the plot.
-	Summary    string
-	Area, Line string
+	Summary string
+	// Line has the peaks, and Area the typical values. Gaps covers the steps without data.
+	Line, Area, Gaps string
 	// Reserved is the y coordinate of the reservation, or "".
 	Reserved string
 }
 
-// recent returns the last 5, 15 or 60 minutes of an hour: the shortest that has all known samples.
-func recent(hour []float32) []float32 {
-	known := len(hour) - max(slices.IndexFunc(hour, func(x float32) bool { return x >= 0 }), 0)
-	for _, minutes := range []int{5, 15} {
-		if known <= minutes*perMinute {
-			return hour[max(len(hour)-minutes*perMinute, 0):]
+// chartMark shows when one kind of event has happened.
+type chartMark struct{ Class, Path, Text string }
+
+func tenths(n float64) float64 { return math.Round(10*n) / 10 }
+
+func xOf(step float64, steps int) float64 { return tenths(plotWidth * step / float64(max(steps, 1))) }
+
+func yOf(n, top float64) float64 { return tenths(1 + (plotHeight-2)*(1-min(n/top, 1))) }
+
+// curve returns the SVG paths of the steps of a series, of the area below them, and of the gaps that unknown values leave.
+func curve[F usagehistory.Figure](series []F, top float64) (line, area, gaps string) {
+	var lines, areas, unknown strings.Builder
+	for from := 0; from < len(series); {
+		isKnown := series[from] >= 0
+		to := from + 1
+		for to < len(series) && (series[to] >= 0) == isKnown {
+			to++
 		}
+		left, right := xOf(float64(from), len(series)), xOf(float64(to), len(series))
+		if isKnown {
+			run := stairs(series, from, to, top)
+			lines.WriteString(run)
+			fmt.Fprintf(&areas, "%sV%dH%gZ", run, plotHeight, left)
+		} else {
+			fmt.Fprintf(&unknown, "M%g 0H%gV%dH%gZ", left, right, plotHeight, left)
+		}
+		from = to
 	}
-	return hour
+	return lines.String(), areas.String(), unknown.String()
 }
 
-// mean returns that of the known samples, -1 without any.
-func mean(list []float32) float64 {
-	sum, n := 0.0, 0
-	for _, x := range list {
-		if x >= 0 {
-			sum, n = sum+float64(x), n+1
+// stairs returns the SVG path of some known steps of a series.
+func stairs[F usagehistory.Figure](series []F, from, to int, top float64) string {
+	var path strings.Builder
+	y := yOf(float64(series[from]), top)
+	fmt.Fprintf(&path, "M%g %g", xOf(float64(from), len(series)), y)
+	for step := from + 1; step < to; step++ {
+		if next := yOf(float64(series[step]), top); next != y {
+			fmt.Fprintf(&path, "H%gV%g", xOf(float64(step), len(series)), next)
+			y = next
 		}
 	}
-	if n == 0 {
-		return -1
-	}
-	return sum / float64(n)
+	fmt.Fprintf(&path, "H%g", xOf(float64(to), len(series)))
+	return path.String()
 }
 
-func highest(list []float32) float64 { return float64(slices.Max(append([]float32{0}, list...))) }
-
-func height(n, top float64) float64 { return math.Round(10*(1+(plotHeight-2)*(1-min(n/top, 1)))) / 10 }
-
-// curve returns the SVG paths of the line through some samples and of the area below it. Unknown samples leave gaps.
-func curve(samples []float32, points int, top float64) (line, area string) {
-	parts := slices.Collect(slices.Chunk(samples, max(len(samples)/points, 1)))
-	var lines, areas, run strings.Builder
-	var from float64
-	for i, part := range append(parts, nil) {
-		left, right := math.Round(float64(10*plotWidth*i)/float64(max(len(parts), 1)))/10, 0.0
-		if i < len(parts) {
-			right = math.Round(float64(10*plotWidth*(i+1))/float64(len(parts))) / 10
-		}
-		switch n := mean(part); {
-		case n >= 0 && run.Len() == 0:
-			from = left
-			fmt.Fprintf(&run, "M%g %gH%g", left, height(n, top), right)
-		case n >= 0:
-			fmt.Fprintf(&run, "L%g %g", right, height(n, top))
-		case run.Len() > 0:
-			lines.WriteString(run.String())
-			fmt.Fprintf(&areas, "%sV%dH%gZ", run.String(), plotHeight, from)
-			run.Reset()
-		}
-	}
-	return lines.String(), areas.String()
-}
-
-// sparkline draws the recent CPU usage.
+// sparkline draws the peaks of the CPU usage in the known part of the last hour.
 func sparkline(hour []float32) span {
 	samples := hour[max(slices.IndexFunc(hour, func(x float32) bool { return x >= 0 }), 0):]
-	path, _ := curve(samples, sparkPoints, max(highest(samples), leastCPU))
-	return span{Kind: "sparkline", Path: path, Title: fmt.Sprintf("Last %d min", max(len(samples)/perMinute, 1))}
+	var peaks []float64
+	for part := range slices.Chunk(samples, max(len(samples)/sparkPoints, 1)) {
+		peak, _ := usagehistory.Peak(part)
+		peaks = append(peaks, peak)
+	}
+	highest, _ := usagehistory.Peak(peaks)
+	path, _, _ := curve(peaks, max(highest, leastCPU))
+	return span{Kind: "sparkline", Path: path, Title: fmt.Sprintf("Last %d min", max(60*len(samples)/load.Hour, 1))}
 }
 
-// newChart draws the recent samples of a figure. It is scaled to the limit, or without one to the highest value.
-func newChart(name string, samples []float32, least, limit, reserved float64, format func(float64) string) chart {
-	top := cmp.Or(limit, 1.2*max(highest(samples), reserved, least))
-	c := chart{Name: name, Now: none().Text, Top: format(top), Span: fmt.Sprintf("%d min ago", len(samples)/perMinute)}
-	if len(samples) > 0 {
-		c.Now = figure(samples[len(samples)-1], format).Text
+// scale says how a chart shows its values.
+type scale struct {
+	// least is the smallest top. Zero is no limit, and no reservation.
+	least, limit, reserved float64
+	format                 func(float64) string
+}
+
+// newChart draws the peaks of a figure as a line, above its typical values. It is scaled to the limit or to the peak.
+func newChart[F usagehistory.Figure](h *skepv1.UsageHistory, name string, peaks, typical []F, s scale) chart {
+	peak, step := usagehistory.Peak(peaks)
+	top := 1.2 * max(peak, s.reserved, s.least)
+	if s.limit > 0 {
+		top = max(s.limit, peak)
 	}
-	if limit > 0 {
-		c.Note = "of " + format(limit)
+	c := chart{Name: name, Value: none().Text, Top: s.format(top), Summary: name + ": no data"}
+	if peak >= 0 {
+		c.Value = s.format(peak)
+		c.Summary = name + ": the peak is " + c.Value
 	}
-	if reserved > 0 {
-		c.Note = strings.TrimPrefix(c.Note+", "+format(reserved)+" reserved", ", ")
-		c.Reserved = fmt.Sprint(height(reserved, top))
+	if peak > 0 {
+		c.Note = cell{text("peak, near "), when(usagehistory.StepTime(h, step))}
 	}
-	c.Summary = fmt.Sprintf("%s in the last %d minutes: average %s, highest %s", name, len(samples)/perMinute,
-		figure(float32(mean(samples)), format).Text, format(highest(samples)))
-	c.Line, c.Area = curve(samples, plotWidth, top)
+	if s.limit > 0 {
+		c.Top = "limit " + s.format(s.limit)
+	}
+	if s.reserved > 0 {
+		c.Top = s.format(s.reserved) + " reserved, " + c.Top
+		c.Reserved = fmt.Sprint(yOf(s.reserved, top))
+	}
+	c.Line, _, c.Gaps = curve(peaks, top)
+	_, c.Area, _ = curve(typical, top)
 	return c
 }
 
-// charts returns those of CPU, memory and network traffic. They have at least window samples, so that the charts of a page
-// can share one time axis.
-func charts(hour *skepv1.LoadHour, limit, reserved *skepv1.LoadAmounts, window int) []chart {
-	window = max(window, len(recent(hour.GetMemoryBytes())))
-	last := func(samples []float32) []float32 { return samples[max(len(samples)-window, 0):] }
-	traffic, sent := slices.Clone(hour.GetReceivedBytesPerSecond()), hour.GetSentBytesPerSecond()
-	for i := range min(len(traffic), len(sent)) {
-		if traffic[i] >= 0 && sent[i] >= 0 {
-			traffic[i] += sent[i]
-		}
-	}
+// usageCharts returns the charts of CPU, memory and network traffic.
+func usageCharts(h *skepv1.UsageHistory, s *skepv1.UsageSeries) []chart {
+	memory, traffic := s.GetPeakMemoryBytes(), s.GetPeakNetworkBytesPerSecond()
 	return []chart{
-		newChart("CPU", last(hour.GetCpus()), leastCPU, limit.GetCpus(), reserved.GetCpus(), cpuText),
-		newChart("Memory", last(hour.GetMemoryBytes()), 1<<20, limit.GetMemoryBytes(), reserved.GetMemoryBytes(), memoryText),
-		newChart("Network", last(traffic), 1000, 0, 0, rateText),
+		newChart(h, "CPU (peak and average)", s.GetPeakCpus(), s.GetAverageCpus(),
+			scale{leastCPU, s.GetLimit().GetCpus(), s.GetReserved().GetCpus(), cpuText}),
+		newChart(h, "Memory", memory, memory, scale{1 << 20, s.GetLimit().GetMemoryBytes(), s.GetReserved().GetMemoryBytes(), memoryText}),
+		newChart(h, "Network", traffic, traffic, scale{least: 1000, format: rateText}),
 	}
 }
 
-// chartsCard shows charts, or why there are none.
-func (u usage) chartsCard(list []chart) section {
-	out := card("usage-card", "Resource usage", block{ID: "charts", Template: "charts", Data: list})
-	if e, is := u.missing("the resource usage"); is {
-		out.Blocks = []block{e.block("no-charts")}
-	} else if len(list) == 0 {
-		out.Blocks = nil
+// routeCharts returns the charts of requests, errors and latency.
+func routeCharts(h *skepv1.UsageHistory, r *skepv1.RouteSeries) []chart {
+	counts := scale{least: 5, format: func(n float64) string { return fmt.Sprintf("%.0f", n) }}
+	errors := newChart(h, "Errors (status 5xx)", r.GetErrors(), r.GetErrors(), counts)
+	errors.Value = counts.format(usagehistory.Total(r.GetErrors()))
+	errors.Note = cell{text("of " + counts.format(usagehistory.Total(r.GetRequests())))}
+	errors.Summary = "Errors: " + errors.Value + " " + errors.Note[0].Text + " requests"
+	if step := slices.IndexFunc(r.GetErrors(), func(n float64) bool { return n > 0 }); step >= 0 {
+		errors.Note = append(errors.Note, text(", since "), when(usagehistory.StepTime(h, step)))
 	}
-	if failures := u.failures(); len(failures) > 0 {
-		out.Blocks = append(out.Blocks, footnotes("usage-failures", "Data is missing: ", failures))
-	}
-	return out
+	requests := newChart(h, "Requests per minute", r.GetPeakRequestsPerMinute(), r.GetPeakRequestsPerMinute(), counts)
+	latency := newChart(h, "Latency (slowest and p95)", r.GetSlowestSeconds(), r.GetP95Seconds(), scale{least: 0.01, format: secondsText})
+	latency.Gaps = requests.Gaps // a step without requests has no latency, but nothing is missing
+	return []chart{requests, errors, latency}
 }
 
-func (u usage) serviceCharts(name string) section {
-	for _, s := range u.Value.GetServices() {
-		if s.GetName() == name && highest(s.GetHour().GetMemoryBytes()) > 0 {
-			out := u.chartsCard(charts(s.GetHour(), s.GetLimit(), s.GetReserved(), 0))
-			out.More = link("By task", address("load", "service", name))
-			return out
+func secondsText(seconds float64) string {
+	if seconds < 1 {
+		return fmt.Sprintf("%.0f ms", 1000*seconds)
+	}
+	return fmt.Sprintf("%.1f s", seconds)
+}
+
+// marksOf returns the deployments of a service, or of all for "", and the starts and kills in a series.
+func marksOf(h *skepv1.UsageHistory, service string, s *skepv1.UsageSeries) []chartMark {
+	deployments := make([]uint32, h.GetSteps())
+	for _, e := range h.GetEvents() {
+		step := int(e.GetTime().AsTime().Sub(h.GetStart().AsTime()).Seconds()) / int(h.GetStepSeconds())
+		isOfService := service == "" || service == e.GetService()
+		if load.IsDeployment(e) && isOfService && step >= 0 && step < len(deployments) {
+			deployments[step]++
 		}
 	}
-	return u.chartsCard(nil)
-}
-
-func (u usage) nodeCharts(id string) section {
-	n := u.ofNode(id)
-	if n.GetHour() == nil {
-		return u.chartsCard(nil)
-	}
-	out := u.chartsCard(charts(n.GetHour(), n.GetHas(), n.GetReserved(), 0))
-	out.More = link("By task", address("load", "node", n.GetName()))
-	return out
-}
-
-// chartsPerPage is the number of nodes or tasks whose charts a page shows.
-const chartsPerPage = 20
-
-// usagePage charts each node, or each task of a service or a node.
-func usagePage(v *view) []section {
-	q := load.Query{Service: v.query.Get("service"), Node: v.query.Get("node"), Hour: true}
-	q.NodesOnly = q.Service == "" && q.Node == ""
-	type subject struct {
-		name            string
-		hour            *skepv1.LoadHour
-		limit, reserved *skepv1.LoadAmounts
-	}
-	var list []subject
-	head, used := notices("actions"), v.fetchUsage(q, v.everyNode())
-	if q.NodesOnly {
-		head = v.nodeTabs("load")
-		for _, n := range used.Value.GetNodes() {
-			if n.GetHour() != nil {
-				list = append(list, subject{n.GetName(), n.GetHour(), n.GetHas(), n.GetReserved()})
+	var marks []chartMark
+	add := func(class, noun string, counts []uint32, top, bottom int) {
+		var path strings.Builder
+		for step, n := range counts {
+			if n > 0 {
+				fmt.Fprintf(&path, "M%g %dV%d", xOf(float64(step)+0.5, len(counts)), top, bottom)
 			}
 		}
+		if path.Len() > 0 {
+			marks = append(marks, chartMark{Class: class, Path: path.String(), Text: phrase.Plural(int(usagehistory.Total(counts)), noun)})
+		}
 	}
-	for _, t := range used.Value.GetTasks() {
-		list = append(list, subject{t.GetName() + " on " + t.GetNode(), t.GetHour(), t.GetLimit(), t.GetReserved()})
-	}
-	slices.SortStableFunc(list, func(a, b subject) int { return strings.Compare(a.name, b.name) })
-	list, pager := pagedBy(v, "page", list, chartsPerPage)
-	all := section{ID: "all-charts", Plain: true}
-	window := 0
-	for _, s := range list {
-		window = max(window, len(recent(s.hour.GetMemoryBytes())))
-	}
-	for i, s := range list {
-		data := struct {
-			Name   string
-			Charts []chart
-		}{s.name, charts(s.hour, s.limit, s.reserved, window)}
-		all.Blocks = append(all.Blocks, block{ID: fmt.Sprint("charts-", i), Template: "namedcharts", Data: data})
-	}
-	all.Blocks = append(all.Blocks, block{ID: "chart-pager", Template: "pager", Data: pager})
-	rest := used.chartsCard(nil)
-	if rest.Title = ""; len(list) == 0 && len(rest.Blocks) == 0 {
-		rest.Blocks = []block{nothing("No tasks are running", "").block("no-charts")}
-	}
-	return []section{head, all, rest}
+	const tick = plotHeight / 5
+	add("deployed", "deployment", deployments, 0, plotHeight)
+	add("started", "task start", s.GetStarts(), plotHeight-tick, plotHeight)
+	add("killed", "out-of-memory kill", s.GetMemoryKills(), 0, tick)
+	return marks
 }

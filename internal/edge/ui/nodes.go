@@ -97,7 +97,7 @@ func nodePage(v *view) []section {
 		return v.notFound("node")
 	}
 	o, n := nodes[i], v.s.Node(nodes[i].GetId())
-	used := v.hourOf(load.Query{Node: n.GetId()})
+	used := v.usageOf(load.Query{Node: n.GetId()})
 	head := summary{Status: cell{v.nodeBadge(o)}, Toolbar: v.nodeButtons(n)}
 	head.Facts.add("Role", text(capitalized(v.roleOf(o))))
 	head.Facts.add("Address", text(o.GetAddress()))
@@ -108,7 +108,7 @@ func nodePage(v *view) []section {
 		data = card("volumes-card", "Volumes", v.volumeTable(copies[:min(len(copies), pageSize)], nil).block("volumes"))
 	}
 	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n)), notices("drain", v.drainNotice(n)...)},
-		in(mainColumn, used.nodeCharts(n.GetId()), v.nodeTasks(n, used), data),
+		in(mainColumn, v.nodeCharts(n.GetId(), model.NodeName(n)), v.nodeTasks(n, used), data),
 		in(sideColumn, card("details-card", "Details", nodeDetails(n, o).block("details")),
 			v.recentEvents(timeline.Query{Node: model.NodeName(n)})))
 }

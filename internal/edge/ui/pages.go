@@ -56,6 +56,7 @@ func allPages() []page {
 		{ID: "deployment", Parent: "stacks", Make: deploymentPage},
 		{ID: "service", Parent: "services", Make: servicePage},
 		{ID: "compare", Parent: "services", Make: comparePage},
+		{ID: "route", Parent: "routes", Make: routePage},
 		{ID: "node", Parent: "nodes", Make: nodePage},
 		{ID: "volume", Parent: "volumes", Make: volumePage},
 		{ID: "config", Parent: "secrets", Make: configPage},

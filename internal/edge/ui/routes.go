@@ -94,7 +94,8 @@ func routesPage(v *view) []section {
 func (v *view) routesCard(all *skepv1.ListRoutesResponse) section {
 	list, pager := paged(v, "page", all.GetRoutes())
 	t := table{
-		Columns: []column{{"Route", names}, {"Target", names}, {Name: "Ready tasks"}, {Name: "Certificate"}}, Pager: pager,
+		Columns: []column{{"Route", names}, {"Target", names}, {Name: "Ready tasks"}, {Name: "Certificate"}, {Name: "Requests"}},
+		Pager: pager,
 		Empty: nothing("No routes", "Give a service the label `"+routes.Label+"=HOST`, in compose files under `deploy.labels`."),
 	}
 	if !all.GetEnabled() {
@@ -114,7 +115,11 @@ func (v *view) routesCard(all *skepv1.ListRoutesResponse) section {
 		if r.GetRedirect() != "" {
 			target, ready = cell{text("Redirect to " + r.GetRedirect())}, none()
 		}
-		t.add(r.GetHost()+r.GetPath(), cell{v.routeLink(r)}, target, cell{ready}, cell{certificateBadge(r.GetCertificate())})
+		name, charts := r.GetHost()+r.GetPath(), none()
+		if hasHistory(r) {
+			charts = link("Charts", address("route", "name", name))
+		}
+		t.add(name, cell{v.routeLink(r)}, target, cell{ready}, cell{certificateBadge(r.GetCertificate())}, cell{charts})
 	}
 	return card("routes-card", "HTTPS routes", t.block("routes"))
 }

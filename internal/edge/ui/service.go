@@ -33,11 +33,11 @@ func servicePage(v *view) []section {
 		head.Facts.add("Stack", linkTo("stack", stack))
 	}
 	head.Facts.add("Routes", v.routeLinks(name)...)
-	used := v.hourOf(load.Query{Service: s.GetId()})
+	used := v.usageOf(load.Query{Service: s.GetId()})
 	return slices.Concat(
 		[]section{head.section(), v.problemsOf(ofServices(name)), notices("update", v.updateNotice(s)...)},
 		in(mainColumn,
-			v.runsCard(s), v.tasksCard(explained, used), v.healthCard(s), used.serviceCharts(name), v.revisionsCard(s), v.historyCard(explained)),
+			v.runsCard(s), v.tasksCard(explained, used), v.healthCard(s), v.serviceCharts(name), v.revisionsCard(s), v.historyCard(explained)),
 		in(sideColumn,
 			v.autoscalingCard(s), v.notesCard(s, explained), card("settings-card", "Settings", v.settings(s).block("settings")),
 			v.recentEvents(timeline.Query{Service: name})))

@@ -41,6 +41,8 @@ type Config struct {
 	Summary func(route string) string
 	// Load asks the nodes for their resource usage, as control/load does.
 	Load func(ctx context.Context, whole *store.Snapshot, q load.Query) (*skepv1.LoadResponse, error)
+	// History asks them for their usage history.
+	History func(ctx context.Context, whole *store.Snapshot, q load.HistoryQuery) (*skepv1.UsageHistory, error)
 	// Lines serves log lines.
 	Lines httpapi.Handler
 	// LoadCompose parses uploaded compose files. It must not let them read the files of this host.

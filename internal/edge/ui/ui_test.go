@@ -76,7 +76,7 @@ func newHandler(t testing.TB, objects ...model.Object) *bench {
 		Follow: func() (*replica.Cursor, error) { return b.Follow(), nil }, Leader: func() string { return b.leader },
 		Explain: explainStored, Version: "1",
 		Lost: func() (time.Time, []string) { return time.Date(2026, 12, 24, 3, 12, 0, 0, time.UTC), []string{"n1"} },
-		Seen: scope.View, Load: busy, Needs: func(context.Context, string) string { return b.needs },
+		Seen: scope.View, Load: busy, History: incident, Needs: func(context.Context, string) string { return b.needs },
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
 			return insight.Overview(ctx, s, alone{}, nil)
 		},
@@ -147,7 +147,7 @@ func TestNames(t *testing.T) {
 	for _, m := range regexp.MustCompile(`<a href="([a-z]+)"`).FindAllStringSubmatch(b.page(t, "overview"), -1) {
 		paths = append(paths, m[1])
 	}
-	for _, page := range []string{"service", "stack", "node", "config", "volume", "compare", "logs", "deployment"} {
+	for _, page := range []string{"service", "stack", "node", "config", "volume", "compare", "logs", "deployment", "route"} {
 		paths = append(paths, page+"?name=")
 	}
 	for _, path := range paths {

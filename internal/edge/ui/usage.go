@@ -41,11 +41,8 @@ func (v *view) usage() usage {
 	return v.fetchUsage(load.Query{Hour: v.s.Len(model.Tasks) <= maxHistories}, v.everyNode())
 }
 
-// hourOf returns the last hour of one service or node.
-func (v *view) hourOf(q load.Query) usage {
-	q.Hour = true
-	return v.fetchUsage(q, usageEvery)
-}
+// usageOf returns the usage of one service or node.
+func (v *view) usageOf(q load.Query) usage { return v.fetchUsage(q, usageEvery) }
 
 // meter shows a share as a bar and in percent.
 func meter(used, of float64) cell {
@@ -151,14 +148,4 @@ func (u usage) tiles() []tile {
 		one("CPU", " CPUs", (*skepv1.LoadFigures).GetCpus, (*skepv1.LoadAmounts).GetCpus, cpuText),
 		one("Memory", "", (*skepv1.LoadFigures).GetMemoryBytes, (*skepv1.LoadAmounts).GetMemoryBytes, memoryText),
 	}
-}
-
-// failures returns why nodes have reported nothing.
-func (u usage) failures() (list []string) {
-	for _, n := range u.Value.GetNodes() {
-		if n.GetError() != "" && !slices.Contains(list, n.GetError()) {
-			list = append(list, n.GetError())
-		}
-	}
-	return list
 }

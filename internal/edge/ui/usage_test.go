@@ -6,9 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
+	"github.com/skep-dev/skep/internal/core/status/usagehistory"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -38,6 +41,29 @@ func busy(_ context.Context, _ *store.Snapshot, q load.Query) (*skepv1.LoadRespo
 	return answer, nil
 }
 
+// incident is a history of four steps. In the second, web was deployed; in the third, one replica ran out of memory.
+func incident(context.Context, *store.Snapshot, load.HistoryQuery) (*skepv1.UsageHistory, error) {
+	start := time.Now().Add(-4 * time.Minute)
+	series := func(name string, memory ...float32) *skepv1.UsageSeries {
+		s := usagehistory.NewUsage(4)
+		s.Name, s.PeakMemoryBytes, s.Limit = name, memory, &skepv1.LoadAmounts{MemoryBytes: 400}
+		return s
+	}
+	h := &skepv1.UsageHistory{
+		Start: timestamppb.New(start), StepSeconds: 60, Steps: 4,
+		Nodes:    []*skepv1.UsageSeries{series(`<img src=x onerror=alert(1)>`, -1, 200, 200, 400), series("n2", -1, -1, -1, -1)},
+		Replicas: []*skepv1.UsageSeries{series("web.1", -1, 100, 346, 100), series("web.2", -1, 100, 100, 100)},
+		Routes:   []*skepv1.RouteSeries{{Name: "web.test", Service: "web", Requests: []float64{-1, 0, 90, 10}, Errors: []float64{-1, 0, 7, 0}}},
+		Events:   []*skepv1.Event{{Type: "service-updated", Service: "web", Time: timestamppb.New(start.Add(90 * time.Second))}},
+	}
+	h.Nodes[1].Error = "node n2 is down"
+	for _, r := range h.GetReplicas() {
+		r.Service, r.Nodes = "web", []string{"n1"}
+	}
+	h.Replicas[0].MemoryKills[2], h.Replicas[0].Starts[3] = 1, 2
+	return h, nil
+}
+
 // TestUsage checks the figures, and that charts have text alternatives.
 func TestUsage(t *testing.T) {
 	web := service("web", 1)
@@ -46,12 +72,13 @@ func TestUsage(t *testing.T) {
 		"overview":          {"<strong>50%</strong>", "2 of 4 CPUs, 1 reserved", "1 GiB of 4 GiB", `class="sparkline"`},
 		"nodes":             {"</svg>75%", "25 GB free", "1 of 4 reserved"},
 		"node?name=nothing": {"There is no node nothing"},
-		"service?name=web":  {`href="load?service=web"`, "Data is missing: node n2 is down"},
-		"load?service=web":  {"web.1 on n1"},
-		"load": {
-			"CPU in the last 60 minutes: average 2, highest 2", "of 4, 1 reserved", `<path d="M80 20H81L82 20`, `L120 20V40H80Z"/>`,
-			`<path class="reserved" d="M0 29.5h120"/>`, "&lt;img",
+		"service?name=web&since=7d": {
+			"Memory: the peak is 346 B", `href="load?service=web&amp;since=7d"`, "Data is missing: node n2 is down", "7 days ago",
+			"The highest of 2 replicas", "Errors: 7 of 100 requests", "web.test",
+			`class="deployed" d="M45 0V40"`, "1 deployment", `class="killed" d="M75 0V8"`, "1 out-of-memory kill", "2 task starts",
 		},
+		"load?service=web": {"web.1 on ", "web.2 on ", "Memory: the peak is 100 B"},
+		"load":             {`<path d="M30 20H90V1H120"/>`, `class="gaps" d="M0 0H30V40H0Z"`, "limit 400 B", "Memory: no data", "&lt;img"},
 	} {
 		var got string
 		for end := time.Now().Add(10 * time.Second); !strings.Contains(got, texts[0]) && time.Now().Before(end); {

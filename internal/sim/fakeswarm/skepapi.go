@@ -84,6 +84,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 	case path == "/skep/v1/load" && r.URL.Query().Get("hour") == "true":
 		_, _ = w.Write([]byte(`{"nodes":[{"name":"n1","has":{"cpus":2},"hour":{"cpus":[-1,0,0.5,1,1.5,2]}}],` +
 			`"tasks":[{"name":"web.1","node":"n1","hour":{"cpus":[-1,-1,0,0.1,0.2,0.1]}}]}`))
+	case path == "/skep/v1/load/history":
+		_, _ = w.Write([]byte(historyResponse))
 	case path == "/skep/v1/load":
 		_, _ = w.Write([]byte(loadResponse))
 	case path == "/skep/v1/registries" && r.Method == http.MethodPost:
@@ -325,3 +327,14 @@ func (f *Swarm) serveUsers(w http.ResponseWriter, r *http.Request) {
 	})
 	_, _ = w.Write(data)
 }
+
+// historyResponse has a replica that leaks memory, a route that fails, and a node that is down.
+const historyResponse = `{"start":"2030-01-01T00:00:00Z","step_seconds":3600,"steps":4,
+"nodes":[{"name":"n1","limit":{"cpus":2},"peak_cpus":[-1,0.2,1.5,0.2],"peak_memory_bytes":[-1,1e9,2e9,1e9]},
+{"name":"n2","error":"node n2 is down","peak_cpus":[-1,-1,-1,-1],"peak_memory_bytes":[-1,-1,-1,-1]}],
+"replicas":[{"name":"web.1","nodes":["n1"],"peak_cpus":[-1,0,0.01,0],"peak_memory_bytes":[-1,1e7,1e7,1e7],"starts":[0,1,0,0]},
+{"name":"web.2","nodes":["n1"],"limit":{"memory_bytes":536870912},"peak_cpus":[-1,0,1,0],"peak_memory_bytes":[-1,1e8,5e8,1e7],
+"starts":[0,1,0,1],"memory_kills":[0,0,1,0]}],
+"routes":[{"name":"web.test","service":"web","requests":[-1,0,900,100],"errors":[-1,0,12,0],"peak_requests_per_minute":[-1,0,60,5],
+"slowest_seconds":[-1,-1,4.2,0.1],"period_p95_seconds":0.08}],
+"events":[{"time":"2030-01-01T01:30:00Z","level":"info","text":"Service web updated: image web:1 → web:2","who":"anna"}]}`

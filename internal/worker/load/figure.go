@@ -1,6 +1,10 @@
 package load
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/skep-dev/skep/internal/worker/usagelog"
+)
 
 // figure is a 16-bit floating-point number with a 5-bit binary exponent and an 11-bit mantissa. Its relative error is
 // at most 0.05% and its maximum about 4·10¹².
@@ -31,8 +35,8 @@ func (f figure) value() uint64 { return uint64(f&(1<<mantissa-1)) << (f >> manti
 
 // Units of figures, chosen so that each metric fits the range.
 const (
-	cpuUnit    = 1000 // units per CPU
-	memoryUnit = 4096 // bytes per unit
+	cpuUnit    = 1000              // units per CPU
+	memoryUnit = usagelog.PageSize // bytes per unit
 )
 
 // sample is the resource usage of one interval: average rates, and the memory in use at its end.

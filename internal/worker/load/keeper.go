@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 type Keeper struct {
 	running  func() []runtime.RunningContainer
 	dataRoot string
+	week     *usagelog.Log
 
 	// Owned by Run.
 	reader *reader
@@ -54,15 +56,15 @@ type moment struct {
 	ok bool
 }
 
-// New returns a Keeper with an empty history. It reports the space on the disk of dataRoot.
-func New(containers runtime.Lister, dataRoot string) *Keeper {
-	k := newKeeper(containers.Running, "")
+// New returns a Keeper that also adds its samples to week. It reports the space on the disk of dataRoot.
+func New(containers runtime.Lister, dataRoot string, week *usagelog.Log) *Keeper {
+	k := newKeeper(containers.Running, "", week)
 	k.dataRoot = dataRoot
 	return k
 }
 
-func newKeeper(running func() []runtime.RunningContainer, root string) *Keeper {
-	return &Keeper{running: running, reader: newReader(root), containers: map[string]*subject{}}
+func newKeeper(running func() []runtime.RunningContainer, root string, week *usagelog.Log) *Keeper {
+	return &Keeper{running: running, week: week, reader: newReader(root), containers: map[string]*subject{}}
 }
 
 // Run takes samples until ctx ends.
@@ -166,6 +168,7 @@ func (k *Keeper) count(t *subject, now counters, step int64, last moment, fresh 
 		s.received, s.sent = rate(before.received, now.received, 1), rate(before.sent, now.sent, 1)
 		steps = max(int64((took+Every/2)/Every), 1)
 	}
+	k.week.AddSample(subjectOf(t.RunningContainer), s.forWeek())
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	t.history.add(step, steps, s)

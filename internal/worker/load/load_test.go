@@ -13,7 +13,11 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
+
+// noWeek returns a history that is never written.
+func noWeek() *usagelog.Log { return usagelog.New("", nil) }
 
 func TestFigures(t *testing.T) {
 	t.Parallel()
@@ -108,7 +112,7 @@ func TestRates(t *testing.T) {
 			m.write("proc/meminfo", "MemTotal:       3000 kB\nMemFree:  1 kB\nMemAvailable:   1000 kB\n")
 			m.write("proc/net/dev", "eth0: 1000 1 0 0 0 0 0 0 500 1 0 0 0 0 0 0\nveth1: 9 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n")
 			var running []runtime.RunningContainer
-			k := newKeeper(func() []runtime.RunningContainer { return running }, m.root)
+			k := newKeeper(func() []runtime.RunningContainer { return running }, m.root, noWeek())
 			k.links = map[string]bool{"eth0": true}
 			runs := func(pid int) {
 				running = []runtime.RunningContainer{
@@ -178,7 +182,7 @@ func TestManyContainers(t *testing.T) {
 			list = append(list, runtime.RunningContainer{ID: fmt.Sprint(n, "-", i), Pid: n + 1})
 		}
 		return append(list, runtime.RunningContainer{ID: "stays", Pid: 1})
-	}, t.TempDir())
+	}, t.TempDir(), noWeek())
 	for ; n < kept+20; n++ {
 		k.sample(time.Duration(n) * Every)
 		if n == 50 && len(k.containers) != 511 {
@@ -199,7 +203,7 @@ func BenchmarkSample(b *testing.B) {
 			list = append(list, self)
 		}
 		return list
-	}, "")
+	}, "", noWeek())
 	k.links = outerLinks()
 	at := time.Duration(0)
 	b.ReportAllocs()

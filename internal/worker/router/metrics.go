@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skep-dev/skep/internal/core/https/latency"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
 	"github.com/skep-dev/skep/internal/worker/router/proxy"
 )
@@ -77,9 +78,7 @@ func (m *metrics) add(r *proxy.Report) {
 		for i, n := range a.Responses {
 			total.Responses[i] += n
 		}
-		for i, n := range a.Durations {
-			total.Durations[i] += n
-		}
+		total.Durations.Add(&a.Durations)
 		total.Elapsed += a.Elapsed
 		total.Dropped += a.Dropped
 	}
@@ -123,7 +122,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 			count += n
 		}
 		buckets, below := map[float64]uint64{}, uint64(0)
-		for i, bound := range proxy.DurationBounds() {
+		for i, bound := range latency.Bounds() {
 			below += total.Durations[i]
 			buckets[bound.Seconds()] = below
 		}

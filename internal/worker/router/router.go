@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/programs"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
 
 // Network provides the router's network namespace. *dataplane.Dataplane implements it.
@@ -44,6 +45,8 @@ type Config struct {
 	Network      Network
 	Log          *slog.Logger
 	Registerer   prometheus.Registerer
+	// History receives the requests to each route, unless it is nil.
+	History *usagelog.Log
 }
 
 // logFile returns the path of the file that receives the output of the processes.
@@ -182,6 +185,7 @@ func (r *Router) observe(s *companion.Status) {
 	r.metrics.add(&s.Report)
 	for id, a := range s.Activity {
 		r.noteFailures(id, a)
+		r.addToHistory(a)
 		r.logs.write(id, a)
 	}
 }

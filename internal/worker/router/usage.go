@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
 	"github.com/skep-dev/skep/internal/worker/router/proxy"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
 
 // failingFor is how long a service counts as failing after a response with a status 5xx.
@@ -35,6 +36,16 @@ func (r *Router) noteFailures(serviceID string, a *proxy.Activity) {
 		r.failed = make(chan struct{})
 	}
 	r.failing[serviceID] = time.Now()
+}
+
+// addToHistory adds a service's activity to the usage history.
+func (r *Router) addToHistory(a *proxy.Activity) {
+	if r.cfg.History == nil {
+		return
+	}
+	for _, route := range a.Routes {
+		r.cfg.History.AddRequests(a.Name, route.Route, usagelog.Requests{Errors: route.Errors, Latencies: route.Latencies, Slowest: route.Slowest})
+	}
 }
 
 func responses(status *companion.Status) (list []*skepv1.RouteResponses) {

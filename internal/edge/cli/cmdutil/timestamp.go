@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -13,6 +14,11 @@ func ParseTimestamp(flag, s string, now time.Time) (string, error) {
 	}
 	if d, err := time.ParseDuration(s); err == nil {
 		return unixSeconds(now.Add(-d)), nil
+	}
+	if number, isDays := strings.CutSuffix(s, "d"); isDays {
+		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
+			return unixSeconds(now.Add(-time.Duration(days) * 24 * time.Hour)), nil
+		}
 	}
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02"} {
 		if t, err := time.ParseInLocation(layout, s, now.Location()); err == nil {

@@ -39,6 +39,7 @@ func topOrders() map[string]func(a, b *skepv1.TaskLoad) int {
 func topCommand(a *cmdutil.App) *cobra.Command {
 	var (
 		query skepclient.LoadOptions
+		past skepclient.UsageHistoryOptions
 		order string
 		once  bool
 	)
@@ -52,12 +53,17 @@ cache.
 On a terminal, the display refreshes until you press Ctrl-C. Otherwise, and with --no-stream, the
 statistics are printed once.
 
+With --since, show the past instead: the peaks of each node and replica, how often a replica has started
+or lost a process for lack of memory, the requests, errors (status 5xx) and latency of each HTTPS route,
+and the deployments and failures of that time. Nodes keep seven days. A dot in a graph means no data.
+
 Containers that are not swarm tasks are listed without a reservation. Nodes that run Docker Engine report
 no statistics.`,
 		Example: `  skep top
   skep top shop_web
   skep top --node w1 --sort memory
-  skep top --hour --no-stream
+  skep top --since 12h
+  skep top shop_web --since 2030-01-08T02:00:00 --until 2030-01-08T04:00:00
   skep --json top --stack shop`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -65,6 +71,10 @@ no statistics.`,
 				return fmt.Errorf("--sort %q must be cpu, memory, network or name", order)
 			}
 			query.Service = strings.Join(given, "")
+			if past.Since != "" || past.Until != "" {
+				past.Service, past.Stack, past.Node = query.Service, query.Stack, query.Node
+				return showHistory(c.Context(), a, past, order)
+			}
 			return top(c.Context(), a, query, order, once)
 		},
 	}
@@ -73,6 +83,10 @@ no statistics.`,
 	c.Flags().StringVar(&order, "sort", "cpu", "sort tasks by cpu, memory, network or name")
 	c.Flags().BoolVar(&query.Hour, "hour", false, "also show CPU usage over the last hour; with --json, all statistics for that hour")
 	c.Flags().BoolVar(&once, "no-stream", false, "print the statistics once")
+	c.Flags().StringVar(&past.Since, "since", "", "show the history after this time (2006-01-02T15:04:05Z), or of this duration (12h, 7d)")
+	c.Flags().StringVar(&past.Until, "until", "", "show the history before this time, or older than this duration")
+	c.MarkFlagsMutuallyExclusive("hour", "since")
+	c.MarkFlagsMutuallyExclusive("hour", "until")
 	return c
 }
 
@@ -157,51 +171,32 @@ func printTop(a *cmdutil.App, answer *skepv1.LoadResponse) error {
 			return err
 		}
 	}
-	if len(silent) > 0 {
-		a.Infof("\nWithout statistics:")
-		for _, text := range silent {
-			a.Infof("  - %s", text)
-		}
-	}
+	printSilentNodes(a, silent)
 	return nil
 }
 
-// sparkline draws an hour as a sparkline with three minutes per character, scaled to most or, without it, to the highest
-// value. A dot marks missing data.
-func sparkline(hour []float32, most float64) string {
-	const letters = 20
-	var out strings.Builder
-	heights := []rune("▁▂▃▄▅▆▇█")
-	top := most
-	for _, x := range hour {
-		if most == 0 {
-			top = max(top, float64(x))
-		}
+func printSilentNodes(a *cmdutil.App, reasons []string) {
+	if len(reasons) > 0 {
+		a.Infof("\nWithout statistics:")
 	}
-	for part := range slices.Chunk(hour, max(len(hour)/letters, 1)) {
-		sum, known := 0.0, 0
-		for _, x := range part {
-			if x >= 0 {
-				sum, known = sum+float64(x), known+1
-			}
-		}
-		switch {
-		case known == 0:
-			out.WriteRune('·')
-		case top == 0:
-			out.WriteRune(heights[0])
-		default:
-			out.WriteRune(heights[min(int(sum/float64(known)/top*float64(len(heights))), len(heights)-1)])
-		}
+	for _, text := range reasons {
+		a.Infof("  - %s", text)
 	}
-	return out.String()
 }
 
-// formatUsage formats usage, with the capacity or limit unless that is zero.
+// formatUsage formats one of the figures f, which may be missing.
 func formatUsage(f *skepv1.LoadFigures, used float32, most float64, text func(float64) string) string {
+	if f == nil {
+		used = -1
+	}
+	return formatAmount(float64(used), most, text)
+}
+
+// formatAmount formats usage, which is unknown if it is negative, with the capacity or limit unless that is zero.
+func formatAmount(used, most float64, text func(float64) string) string {
 	out := "-"
-	if f != nil && used >= 0 {
-		out = text(float64(used))
+	if used >= 0 {
+		out = text(used)
 	}
 	if most > 0 {
 		out += " / " + text(most)

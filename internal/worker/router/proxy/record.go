@@ -1,9 +1,13 @@
 package proxy
 
 import (
+	"cmp"
+	"net/http"
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/skep-dev/skep/internal/core/https/latency"
 )
 
 // maxFieldBytes is the length at which a text in the access log is cut.
@@ -16,19 +20,42 @@ type Activity struct {
 	Name string
 	// Responses counts them by status class; the first is 1xx.
 	Responses [5]uint64
-	// Durations counts them by the first of DurationBounds that they did not exceed; the last counts the rest.
-	Durations [12]uint64
+	Durations latency.Histogram
 	Elapsed   time.Duration
+	Routes    []RouteActivity `json:",omitempty"`
 	// Log holds a line for each request, except for the number in Dropped: the time of its end in nanoseconds since 1970,
 	// a space, and the entry of the access log.
 	Log     []byte `json:",omitempty"`
 	Dropped uint64 `json:",omitempty"`
 }
 
-// DurationBounds returns the upper bounds of Activity.Durations.
-func DurationBounds() [11]time.Duration {
-	const ms = time.Millisecond
-	return [...]time.Duration{5 * ms, 10 * ms, 25 * ms, 50 * ms, 100 * ms, 250 * ms, 500 * ms, 1000 * ms, 2500 * ms, 5000 * ms, 10000 * ms}
+// RouteActivity describes the requests to one route of an Activity.
+type RouteActivity struct {
+	Route string
+	// Errors counts the responses with a status 5xx.
+	Errors uint64 `json:",omitempty"`
+	// Latencies and Slowest are the times until the responses began, so downloads and event streams do not count as slow.
+	Latencies latency.Histogram
+	Slowest   time.Duration
+}
+
+// route returns the activity of a route. A service has few, so a search is faster than a map.
+func (a *Activity) route(address string) *RouteActivity {
+	for i := range a.Routes {
+		if a.Routes[i].Route == address {
+			return &a.Routes[i]
+		}
+	}
+	a.Routes = append(a.Routes, RouteActivity{Route: address})
+	return &a.Routes[len(a.Routes)-1]
+}
+
+func (r *RouteActivity) count(status int, waited time.Duration) {
+	r.Latencies.Count(waited)
+	r.Slowest = max(r.Slowest, waited)
+	if status >= http.StatusInternalServerError {
+		r.Errors++
+	}
 }
 
 // recorder collects the Activity and the last responses of a service.
@@ -55,12 +82,6 @@ func (x *exchange) record() {
 		return
 	}
 	elapsed := time.Since(x.start)
-	bucket := 0
-	for _, bound := range DurationBounds() {
-		if elapsed > bound {
-			bucket++
-		}
-	}
 	var space [512]byte
 	entry := x.appendEntry(space[:0], elapsed)
 	r := &x.route.pool.recorder
@@ -72,8 +93,9 @@ func (x *exchange) record() {
 	a := r.activity
 	if !x.gotPage {
 		a.Responses[min(max(x.status/100, 1), len(a.Responses))-1]++
-		a.Durations[bucket]++
+		a.Durations.Count(elapsed)
 		a.Elapsed += elapsed
+		a.route(x.route.address).count(x.status, cmp.Or(x.waited, elapsed))
 	}
 	if len(a.Log) < maxLogBytes {
 		a.Log = append(a.Log, entry...)

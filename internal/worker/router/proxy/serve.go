@@ -55,6 +55,8 @@ type exchange struct {
 	task    *task // the last one that was tried, or nil
 	failure string
 	gotPage bool // the response was the maintenance page
+	// waited is the time until a task's response began; zero if the router has answered.
+	waited time.Duration
 }
 
 func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
