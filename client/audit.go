@@ -64,7 +64,7 @@ type MissingLog struct {
 }
 
 // Changes returns the newest audit records of all managers. A tail of 0 means 100. Callers who are not admins get only
-// the changes to services, secrets, configs and networks in their scope.
+// the changes to services, secrets, configs and networks in their scope, and the entries into its tasks.
 func (c *Client) Changes(ctx context.Context, tail int) (*Changes, error) {
 	return call[Changes](ctx, c, get("/changes", params(map[string]any{"tail": tail})))
 }
@@ -75,6 +75,10 @@ type ChangesOptions struct {
 	Tail int
 	// Before selects older records. For the next page, pass the time of the first record of this one.
 	Before time.Time
+	// Since selects newer records: an RFC 3339 time or seconds since 1970.
+	Since string
+	// Stack selects the records about a stack, its objects and its tasks.
+	Stack string
 	// Who and Text are substrings, and ignore case. Text is searched in the operation, its summary, the ID and name of
 	// the object, the change and the reason.
 	Who, Text string
@@ -91,6 +95,6 @@ func (c *Client) SearchChanges(ctx context.Context, o ChangesOptions) (*Changes,
 	}
 	return call[Changes](ctx, c, get("/changes", params(map[string]any{
 		"tail": o.Tail, "before": o.Before.UTC().Format(time.RFC3339Nano), "who": o.Who, "text": o.Text, "outcome": o.Outcome,
-		"users_only": o.UsersOnly,
+		"users_only": o.UsersOnly, "since": o.Since, "stack": o.Stack,
 	})))
 }

@@ -53,6 +53,44 @@ func TestSearchChanges(t *testing.T) {
 	}
 }
 
+func TestChangesOfStack(t *testing.T) {
+	s := newTeams(t)
+	const exec = "POST /containers/{name...}/exec"
+	for _, r := range []audit.Record{
+		{What: "POST /services/{id}/update", Object: "shop_web", Time: time.Now().Add(-2 * time.Hour)},
+		{What: "POST /services/{id}/update", Object: "blog_web"},
+		{What: exec, Object: "c1", Service: "shop_web", Change: "command: login secret"},
+		{What: "POST /exec/{id}/start", Object: "e1", Service: "shop_web"},
+		{What: exec, Object: "c2", Service: "blog_web"},
+	} {
+		r.Who, r.Outcome = "user carl", audit.Done
+		s.log.Add(r)
+	}
+	lastHour := time.Now().Add(-time.Hour).Format(time.RFC3339)
+	for _, tt := range []struct {
+		user, since string
+		want        []string // objects and changes
+	}{
+		{"", "", []string{"shop_web", "c1command: login secret"}},
+		{"", lastHour, []string{"c1command: login secret"}},
+		{"anna", lastHour, []string{"c1"}},
+		{"bert", "", nil},
+	} {
+		ctx := t.Context()
+		if tt.user != "" {
+			ctx = s.as(tt.user)
+		}
+		var got []string
+		o := skepclient.ChangesOptions{Stack: "shop", Since: tt.since, Who: "carl"}
+		for _, c := range must[*skepclient.Changes](t)(s.skep.SearchChanges(ctx, o)).Records {
+			got = append(got, c.Object+c.Change)
+		}
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%+v: got %q", tt, got)
+		}
+	}
+}
+
 // Pages hold each record once, also if records have the same time or the clock was set back.
 func TestPagesOfChanges(t *testing.T) {
 	s := newTeams(t)

@@ -24,10 +24,13 @@ func (a *API) auditEndpoints() []Endpoint {
 		}, a.auditLog),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/changes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
-			Doc: "Returns the merged audit logs of all managers. Viewers and operators get only the changes to objects in their scope.",
+			Doc: "Returns the merged audit logs of all managers. Viewers and operators get only the changes to objects in their scope, " +
+				"and the entries into its tasks.",
 			Query: []Param{
 				{"tail", Integer, "The number of newest records, up to 10,000; by default 100. A filter adds those with the time of the oldest."},
 				{"before", String, "Only records before this time (RFC 3339). For the next page, pass the time of the first record."},
+				{"since", String, "Only records from this time on: an RFC 3339 time or seconds since 1970."},
+				{"stack", String, "Only records about this stack, its objects and its tasks. An exec then has one record."},
 				{"who", String, "Only records whose caller contains this text, ignoring case."},
 				{"text", String, "Only records whose operation, summary, object, change or reason contains this text, ignoring case."},
 				{"outcome", String, "Only records with this outcome: `done`, `failed`, `refused`, `unknown` or `begun`."},

@@ -2,6 +2,7 @@ package skepapi
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/client"
@@ -67,17 +68,26 @@ func WrittenKinds() map[string]string {
 	return written
 }
 
-// seenBy reports whether a viewer or an operator may see a record: a completed change to a kind that is listed, within
-// the scope if there is one. written is the result of WrittenKinds.
+// seenBy reports whether a viewer or an operator may see a record: a completed change to a kind that is listed, or
+// an entry into a task, within the scope if there is one. written is the result of WrittenKinds.
 func seenBy(scope users.Scope, written map[string]string, c client.Change) bool {
+	if c.Service != "" && isEntry(c.What) {
+		return (c.Outcome == audit.Done || c.Outcome == audit.Begun) && scope.Holds(c.Service)
+	}
 	k, completed := kinds.Named(written[c.What]), c.Outcome == audit.Done && !c.DryRun
 	return completed && c.Object != "" && k.Changes == kinds.Listed && k.HeldBy(scope, cmp.Or(c.Name, c.Object))
+}
+
+// isEntry reports whether a route enters a container.
+func isEntry(what string) bool {
+	_, action, ok := strings.Cut(what, " /containers/{name...}/")
+	return ok && slices.Contains([]string{"exec", "debug", "attach", "attach/ws", "forward", "archive"}, action)
 }
 
 // limited returns a record without what only admins and auditors may see.
 func limited(r audit.Record) audit.Record {
 	r.From = ""
-	if r.What == putGit {
+	if r.What == putGit || isEntry(r.What) { // a URL or a command may hold a password
 		r.Change = ""
 	}
 	return r

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,11 +36,11 @@ admin or auditor. skep audit ls --all shows the logs of all managers.`,
 
 func auditListCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		tail int
-		all  bool
+		o   skepclient.ChangesOptions
+		all bool
 	)
 	c := &cobra.Command{
-		Use:   "ls",
+		Use:   "ls [STACK]",
 		Short: "List recent changes and denied requests",
 		Long: `List the latest records in the audit log of the connected daemon, oldest first. Each record shows
 the caller, source address, action, outcome and change. Without --all, this needs the role auditor
@@ -47,21 +48,37 @@ or admin.
 
 With --all, the records of all managers are merged chronologically, and managers that do not respond
 are reported. Viewers and operators see the changes to the services, volumes and other objects of
-their own stacks.`,
+their own stacks, and who has entered their tasks.
+
+STACK selects the records about a stack or a service: who changed it, and who entered its tasks.
+STACK and --since imply --all. --since shows up to 10,000 records, unless --tail is given.`,
 		Example: `  skep audit ls --tail 20
 
   # Who changed what in the swarm?
   skep audit ls --all
+  skep audit ls shop --since 1h
   skep --json audit ls | jq '.[] | select(.outcome == "refused")'`,
-		Args: cmdutil.Args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error {
-			if tail < 1 {
-				return fmt.Errorf("--tail %d must be 1 or more", tail)
+		Args: cmdutil.Args(0, 1),
+		RunE: func(c *cobra.Command, given []string) (err error) {
+			if o.Tail < 1 {
+				return fmt.Errorf("--tail %d must be 1 or more", o.Tail)
 			}
-			if all {
-				return auditOfAll(c.Context(), a, tail)
+			if len(given) > 0 {
+				o.Stack = given[0]
 			}
-			return cmdutil.ShowFromNode(c.Context(), a, cmdutil.With((*skepclient.Client).Audit, tail),
+			if o.Since != "" && !c.Flags().Changed("tail") {
+				o.Tail = maxAuditTail
+			}
+			o.Since, err = cmdutil.ParseTimestamp("--since", o.Since, time.Now())
+			switch {
+			case err != nil:
+				return err
+			case o.Stack != "" || o.Since != "":
+				return auditOfAll(c.Context(), a, (*skepclient.Client).SearchChanges, o)
+			case all:
+				return auditOfAll(c.Context(), a, (*skepclient.Client).Changes, o.Tail)
+			}
+			return cmdutil.ShowFromNode(c.Context(), a, cmdutil.With((*skepclient.Client).Audit, o.Tail),
 				func(records []skepclient.AuditRecord) error {
 					table := []string{"SEQ\t" + auditColumns}
 					for _, r := range records {
@@ -71,10 +88,14 @@ their own stacks.`,
 				})
 		},
 	}
-	c.Flags().IntVar(&tail, "tail", 100, "number of records to show")
+	c.Flags().IntVar(&o.Tail, "tail", 100, "number of records to show")
+	c.Flags().StringVar(&o.Since, "since", "", "show only records after this time (2006-01-02T15:04:05Z), or newer than this duration (10m)")
 	c.Flags().BoolVar(&all, "all", false, "show the records of all managers")
 	return c
 }
+
+// maxAuditTail is the most records that a daemon returns.
+const maxAuditTail = 10000
 
 const auditColumns = "TIME\tWHO\tROLE\tFROM\tWHAT\tOBJECT\tOUTCOME"
 
@@ -98,13 +119,15 @@ func auditRow(r skepclient.AuditRecord, object string) string {
 		r.What, object, printable.Line(outcome+cmdutil.Prefixed(" | ", change)))
 }
 
-// auditOfAll prints the records of all managers.
-func auditOfAll(ctx context.Context, a *cmdutil.App, tail int) error {
+// auditOfAll prints the records of all managers that a method of the client returns for a query.
+func auditOfAll[Q any](
+	ctx context.Context, a *cmdutil.App, list func(*skepclient.Client, context.Context, Q) (*skepclient.Changes, error), query Q,
+) error {
 	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return err
 	}
-	answer, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).Changes, tail))
+	answer, err := cmdutil.Send(ctx, d, cmdutil.With(list, query))
 	if err != nil {
 		return err
 	}
