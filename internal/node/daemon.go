@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
 	asked "github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/sampler"
@@ -88,8 +89,12 @@ func Run(ctx context.Context, cfg Config) error {
 		Plugins: cfg.ManagedPlugins, DataRoot: cfg.DataRoot,
 	})
 	var started atomic.Pointer[server.API] // the node joins its swarm before it has an API
+	var joined atomic.Pointer[membership]
+	debugRoute := endpoints.DebugRoute(func(ctx context.Context, service string, spec *api.ContainerSpec) error {
+		return joined.Load().pullImage(ctx, service, spec)
+	})
 	cfg.tunnels = map[string]tunnel.Handler{
-		reach.Handler:     reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),
+		reach.Handler:     reach.Server(cfg.Engine, append(endpoints.Routes(), debugRoute), cfg.Version, cfg.Log),
 		reach.NodeHandler: reach.NodeServer(endpoints.ManagerRoutes(), cfg.Version, cfg.Log),
 
 		deploylogs.Handler: func(_ context.Context, c *tunnel.Conn) error {
@@ -114,6 +119,7 @@ func Run(ctx context.Context, cfg Config) error {
 	cfg.server = server.New(cfg.forServer())
 	swarm := openMembership(ctx, &cfg)
 	defer swarm.stop()
+	joined.Store(swarm)
 	cfg.Engine.KeepImages(swarm.neededImages)
 	if cleaner, ok := cfg.Engine.(runtime.ImageCleaner); ok {
 		cleaner.KeepReferencedImages(swarm.referencedImages)

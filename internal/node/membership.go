@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/grpc"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/access/pki"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -217,6 +218,18 @@ func (s *membership) neededImages(ctx context.Context, digests []string) ([]stri
 		return nil, nil
 	}
 	return m.agent.NeededImages(ctx, digests)
+}
+
+// pullImage makes an image available as for a task of a service. s is nil while the daemon starts.
+func (s *membership) pullImage(ctx context.Context, service string, spec *api.ContainerSpec) error {
+	if s == nil {
+		return model.Errorf(model.Unavailable, "the node is starting")
+	}
+	m := s.current()
+	if m == nil {
+		return model.Errorf(model.Unavailable, "the node is not active in a swarm")
+	}
+	return m.agent.PullImage(ctx, service, spec)
 }
 
 // referencedImages returns which of this node's images its swarm refers to.

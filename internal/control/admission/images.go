@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/access/admissionrules"
 	"github.com/skep-dev/skep/internal/core/access/users"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/image/logins"
@@ -24,6 +25,27 @@ type skipImageAccessKey struct{}
 // give a user access to an image that the stack never had.
 func SkipImageAccess(ctx context.Context) context.Context {
 	return context.WithValue(ctx, skipImageAccessKey{}, true)
+}
+
+// CheckImage applies the checks of scope and the admission rules to an image that runs beside a service without being
+// stored in it. spec has only the service's name and that image. The caller verifies signatures.
+func CheckImage(ctx context.Context, s *store.Snapshot, spec *api.ServiceSpec) (warnings []string, err error) {
+	v, err := scope.Of(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	if v != nil {
+		if err := checkImages(ctx, v, s, nil, spec); err != nil {
+			return nil, err
+		}
+	}
+	// Other rules would find fault with what the spec omits.
+	bare := model.Clone(spec)
+	bare.GetTask().GetContainer().Image = ""
+	rules, service := admissionrules.Of(s), spec.GetAnnotations().GetName()
+	unrelated := rules.Check(nil, bare)
+	found := slices.DeleteFunc(rules.Check(nil, spec), func(f admissionrules.Finding) bool { return slices.Contains(unrelated, f) })
+	return admissionrules.Warnings(service, found), admissionrules.Refusal(service, found)
 }
 
 // checkImages rejects images that a scoped user adds to a service without having access to them, since nodes hold

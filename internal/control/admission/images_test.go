@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/image/logins"
 	"github.com/skep-dev/skep/internal/core/labels"
@@ -132,4 +133,24 @@ func TestOriginalsThatALabelHides(t *testing.T) {
 	delete(next.GetAnnotations().GetLabels(), "com.docker.stack.image")
 	_, err = o.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: s.GetId(), ServiceVersion: s.GetMeta().GetVersion(), Spec: next})
 	fixture.WantStatus(t, err, codes.PermissionDenied, "service blog_old: image tools:1@"+theirs+" was built or loaded for a stack…")
+}
+
+func TestImageBesideService(t *testing.T) {
+	t.Parallel()
+	_, _, state := fixture.Teams(t)
+	shops := "shop-tools:1@sha256:" + strings.Repeat("a", 64)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return imagecopies.Keep(tx, rand.Reader, imagecopies.Digest(shops), "shop-tools:1", "n1")
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		user, service, image string
+		allowed              bool
+	}{{"anna", "shop_web", shops, true}, {"bert", "blog_web", shops, false}, {"bert", "blog_web", "busybox", true}} {
+		spec := fixture.Spec(c.service, fixture.WithContainer(func(s *api.ContainerSpec) { s.Image = c.image }))
+		if _, err := admission.CheckImage(fixture.As(t.Context(), c.user), state.View(), spec); (err == nil) != c.allowed {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
 }

@@ -95,8 +95,13 @@ func (c *Copier) Keep(ctx context.Context, req *skepv1.KeepImageRequest) (*skepv
 	if err := digest.Digest(req.GetDigest()).Validate(); err != nil {
 		return nil, model.Errorf(model.Invalid, "image %s: %w", req.GetName(), err)
 	}
-	if holder := req.GetNodeId(); holder != "" && holder != nodeID && !req.GetInRegistry() {
-		if err := c.pin(ctx, holder, req.GetName()+"@"+req.GetDigest()); err != nil {
+	if holder := req.GetNodeId(); holder != "" && !req.GetInRegistry() {
+		err := c.pin(ctx, holder, req.GetName()+"@"+req.GetDigest())
+		needsCopy := model.KindOf(err) == model.NotFound && imagecopies.Kept(c.cfg.State.View())[req.GetDigest()] != nil
+		if needsCopy {
+			return new(skepv1.KeepImageResponse), c.bring(ctx, imagecopies.Transfer{Digest: req.GetDigest(), Name: req.GetName(), NodeID: holder})
+		}
+		if err != nil {
 			return nil, err
 		}
 		nodeID = holder

@@ -365,3 +365,20 @@ func TestOtherPlatformIsNoLoss(t *testing.T) {
 		t.Errorf("from %q, %v, kept: %v", from, err, imagecopies.Kept(r.state.View()))
 	}
 }
+
+func TestKeepOnAnotherNodeCopiesOnlyKeptImages(t *testing.T) {
+	r := newRig(t, "a")
+	keepOn := func(nodeID string) error {
+		_, err := r.copier.Keep(t.Context(), &skepv1.KeepImageRequest{Digest: image, Name: "app:1", NodeId: nodeID})
+		return err
+	}
+	if err := keepOn("b"); model.KindOf(err) != model.NotFound || has(r, "b")() {
+		t.Errorf("before it is kept: %v", err)
+	}
+	if err := keepOn(""); err != nil {
+		t.Fatal(err)
+	}
+	if err := keepOn("b"); err != nil || !has(r, "b")() {
+		t.Errorf("no copy: %v", err)
+	}
+}

@@ -1,6 +1,6 @@
-// Package commandstream is the protocol between `skep run` and the node of its command. It has the frames of Docker's
-// multiplexed streams in both directions, and a last frame, so that neither side takes a broken connection for the end of
-// the data. The package keeps no state.
+// Package commandstream is the protocol between `skep run` or `skep exec --image` and the node of its command. It has
+// the frames of Docker's multiplexed streams in both directions, and a last frame, so that neither side takes a broken
+// connection for the end of the data. The package keeps no state.
 package commandstream
 
 import (

@@ -69,7 +69,7 @@ func (a *API) Routes() []httpapi.Route {
 	a.guardBuilds(ofNode)
 	return slices.Concat(
 		a.systemRoutes(), a.swarmRoutes(), a.nodeRoutes(), a.serviceRoutes(), a.taskRoutes(), a.payloadRoutes(), a.networkRoutes(),
-		a.clusterVolumeRoutes(), ofNode, unsupportedRoutes())
+		a.clusterVolumeRoutes(), a.debugRoutes(), ofNode, unsupportedRoutes())
 }
 
 // onLeader returns a handler that only managers serve. The context of h ends with the request or after

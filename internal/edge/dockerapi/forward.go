@@ -27,6 +27,7 @@ func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at
 	defer cancel()
 	takesOver := slices.Contains([]string{
 		"/exec/{id}/start", "/containers/{name...}/attach", "/containers/{name...}/command", "/containers/{name...}/forward",
+		"/containers/{name...}/debug",
 	}, pattern)
 	if takesOver { // a client that closes its input is still connected
 		ctx, cancel = context.WithCancel(context.WithoutCancel(r.Context()))

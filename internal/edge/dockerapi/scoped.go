@@ -50,8 +50,7 @@ func (a *API) serveScoped(w http.ResponseWriter, r *http.Request, s *authz.View,
 // admitEntry denies an operator entry to a container with host access, which only an admin can have created,
 // and denies execs that are privileged or break the no-root rule.
 func admitEntry(w http.ResponseWriter, r *http.Request, s *authz.View, t *api.Task, pattern string) error {
-	spec := &api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}
-	if err := s.CheckEntry(spec, "container "+model.TaskName(t)); err != nil {
+	if err := admitTask(s, t); err != nil {
 		return err
 	}
 	if !strings.HasSuffix(pattern, "/exec") {
@@ -65,14 +64,27 @@ func admitEntry(w http.ResponseWriter, r *http.Request, s *authz.View, t *api.Ta
 		return model.Errorf(model.Denied, "permission denied: a privileged command in container %s needs the role admin: leave out --privileged",
 			model.TaskName(t))
 	}
-	isRoot, _ := admissionrules.StartsAs(asked.User)
-	noRoot := admissionrules.Rule{Name: admissionrules.NoRoot}
-	if isRoot && admissionrules.Of(s.State).Mode(noRoot, t.GetServiceAnnotations().GetName()) == admissionrules.Enforce {
-		return model.Errorf(model.Denied, "permission denied: rule %s refuses a command as root in container %s: leave out --user",
-			admissionrules.NoRoot, model.TaskName(t))
+	if err := admitUser(s, t, asked.User); err != nil {
+		return err
 	}
 	// The node gets exactly what was checked, however it would have decoded the original.
 	data, err := json.Marshal(asked)
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(data)), int64(len(data))
 	return err
+}
+
+// admitTask denies an operator entry to a task that has more rights than that operator.
+func admitTask(s *authz.View, t *api.Task) error {
+	return s.CheckEntry(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, "container "+model.TaskName(t))
+}
+
+// admitUser denies an operator a command as root where the no-root rule applies.
+func admitUser(s *authz.View, t *api.Task, user string) error {
+	isRoot, _ := admissionrules.StartsAs(user)
+	noRoot := admissionrules.Rule{Name: admissionrules.NoRoot}
+	if isRoot && admissionrules.Of(s.State).Mode(noRoot, t.GetServiceAnnotations().GetName()) == admissionrules.Enforce {
+		return model.Errorf(model.Denied, "permission denied: rule %s refuses a command as root in container %s: leave out --user",
+			admissionrules.NoRoot, model.TaskName(t))
+	}
+	return nil
 }

@@ -3,16 +3,22 @@ package imageresolve
 import (
 	"context"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cluster"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
+
+// keptTimeout is how long a manager's state may take to show that the swarm keeps an image.
+const keptTimeout = 5 * time.Second
 
 // keepResolved has the swarm keep the image of a service, or stop keeping it, as its recent resolution showed.
 func (a *Resolver) keepResolved(ctx context.Context, spec *api.ServiceSpec) []string {
@@ -55,6 +61,41 @@ func (a *Resolver) askToKeep(ctx context.Context, name, digest string, asked loo
 		return err
 	}
 	_, err = images.Keep(ctx, &skepv1.KeepImageRequest{Digest: digest, Name: name, InRegistry: asked.inRegistry, NodeId: asked.nodeID})
+	return err
+}
+
+// AwaitKept returns this manager's state, once that shows whether the swarm keeps an image that was just prepared.
+func (a *Resolver) AwaitKept(ctx context.Context, image string) (*store.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, keptTimeout)
+	defer cancel()
+	digest := imagecopies.Digest(image)
+	asked, known := a.images.get(digest)
+	isOnNodesOnly := known && !asked.inRegistry
+	for {
+		cursor, err := a.manager.Follow()
+		if err != nil {
+			return nil, err
+		}
+		if s := cursor.Snapshot(); !isOnNodesOnly || imagecopies.Kept(s)[digest] != nil {
+			return s, nil
+		}
+		if backoff.Sleep(ctx, 20*time.Millisecond) != nil {
+			return nil, model.Errorf(model.Unavailable, "image %s is in no registry, and the swarm does not keep it yet: try again", image)
+		}
+	}
+}
+
+// CopyKept copies an image to a node that has no task with it. It does nothing unless the swarm keeps the image.
+func (a *Resolver) CopyKept(ctx context.Context, s *store.Snapshot, image, nodeID string) error {
+	name, digest, _ := strings.Cut(image, "@")
+	if imagecopies.Kept(s)[digest] == nil {
+		return nil
+	}
+	images, err := cluster.Client(a.manager, skepv1.NewImagesClient)
+	if err != nil {
+		return err
+	}
+	_, err = images.Keep(ctx, &skepv1.KeepImageRequest{Digest: digest, Name: name, NodeId: nodeID})
 	return err
 }
 

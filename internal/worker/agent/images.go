@@ -13,9 +13,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protodelim"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/image/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
@@ -34,6 +36,14 @@ func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progre
 	return a.fetchLayers(ctx, image, func(via runtime.LayerSource) error {
 		return a.cfg.Engine.TakeImage(ctx, ref, from, counting(via, progress))
 	})
+}
+
+// PullImage makes an image available as for a task of a service.
+func (a *Agent) PullImage(ctx context.Context, service string, spec *api.ContainerSpec) error {
+	if _, err := a.imagesClient(); err != nil { // an agent that has a session also has its worker
+		return err
+	}
+	return a.worker.pulls.pull(ctx, stackname.Shortest(service), a.worker.puller, spec, nil, a.cfg.Log)
 }
 
 // imagesClient returns a client of the leader over the current session's connection.

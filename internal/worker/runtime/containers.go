@@ -63,6 +63,10 @@ type CreateOptions struct {
 	// OnRoot is called if the container's process would start as root, whether the user comes from Config
 	// or from the image. An error aborts the creation. It may be nil.
 	OnRoot func() error
+	// Beside makes this a debug container of the running container with that ID. It joins that container's PID and
+	// network namespaces, and has its user, its confinement and its limits, but not its mounts. Only ConsoleSize is read
+	// from HostConfig. It is removed when the daemon restarts.
+	Beside string
 }
 
 // File is a secret or config made visible to one container.

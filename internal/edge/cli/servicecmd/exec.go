@@ -22,7 +22,10 @@ import (
 )
 
 func execCommand(a *cmdutil.App) *cobra.Command {
-	var o client.ExecCreateOptions
+	var (
+		o     client.ExecCreateOptions
+		image string
+	)
 	c := &cobra.Command{
 		Use:   "exec SERVICE|TASK [COMMAND…]",
 		Short: "Run a command in a container of a service, on any node",
@@ -35,15 +38,24 @@ command gets a TTY. The exit code is the command's. Options go before SERVICE; e
 command.
 
 Input from a file or a pipe needs -i. Without it, skep fails instead of dropping the input; add </dev/null
-if the input is meant for something else, such as a loop around skep.`,
+if the input is meant for something else, such as a loop around skep.
+
+With --image, the command comes from that image, and runs in a debug container beside the task. Use it if
+the task's image has no shell. The command shares the task's processes and network, and finds its files in
+/proc/1/root. It has the task's user, privileges and limits, and the rules for the service's images apply.
+The container is removed when the command ends or skep disconnects.`,
 		Example: `  skep exec shop_web
   skep exec shop_web.2 ls -l /data
-  skep exec -i shop_db psql -U postgres < dump.sql`,
+  skep exec -i shop_db psql -U postgres < dump.sql
+  skep exec --image busybox shop_web ls /proc/1/root/data`,
 		DisableFlagsInUseLine: true,
 		Args:                  cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			if a.JSON {
 				return errors.New("skep exec prints what the command prints, which --json cannot change")
+			}
+			if image != "" && o.Privileged {
+				return errors.New("a command from another image has only the privileges of the task: leave out --privileged")
 			}
 			d, err := a.Manager(c.Context())
 			if err != nil {
@@ -74,7 +86,12 @@ if the input is meant for something else, such as a loop around skep.`,
 				return errNoTerminal
 			}
 			target := nearest(tasks, node.NodeID).Status.ContainerStatus.ContainerID
-			return guardInput(a, o.AttachStdin, func() error { return runExec(c.Context(), a, d, target, o) })
+			return guardInput(a, o.AttachStdin, func() error {
+				if image != "" {
+					return runDebug(c.Context(), a, d, target, image, o)
+				}
+				return adviseImage(a, runExec(c.Context(), a, d, target, o), given[0], o.Cmd[0])
+			})
 		},
 	}
 	f := c.Flags()
@@ -85,7 +102,24 @@ if the input is meant for something else, such as a loop around skep.`,
 	f.StringVarP(&o.WorkingDir, "workdir", "w", "", "run the command in this directory of the container")
 	f.StringArrayVarP(&o.Env, "env", "e", nil, "set an environment variable of the command: NAME=VALUE")
 	f.BoolVar(&o.Privileged, "privileged", false, "give the command all capabilities")
+	f.StringVar(&image, "image", "", "run the command from this image, in a debug container beside the task")
 	return c
+}
+
+// noProgram is the exit code of a command that was not found.
+const noProgram = 127
+
+// errNoProgram means that a container does not have the program of an exec.
+var errNoProgram = errors.New("no such program")
+
+// adviseImage replaces errNoProgram with advice and its exit code.
+func adviseImage(a *cmdutil.App, err error, target, program string) error {
+	if !errors.Is(err, errNoProgram) {
+		return err
+	}
+	_, _ = fmt.Fprintf(a.Err, "%s was not found in the container: to use the programs of another image, run `skep exec --image busybox %s`\n",
+		program, target)
+	return cmdutil.ExitError{Code: noProgram}
 }
 
 // findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "".
@@ -229,6 +263,8 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 		return fmt.Errorf("the connection was lost while %s was still running, so its output is incomplete: run it again", o.Cmd[0])
 	case ended.Running || ended.ExitCode == 0: // still running if the user typed the detach keys
 		return nil
+	case ended.ExitCode == noProgram && ended.PID == 0: // a shell that has started may exit with that code too
+		return errNoProgram
 	case ended.ExitCode == lifecycle.Killed && hasRunOutOfMemory(ctx, d, container):
 		_, _ = fmt.Fprintf(a.Err, "%s was killed, and its task has run out of memory: see `skep status`\n", o.Cmd[0])
 	}

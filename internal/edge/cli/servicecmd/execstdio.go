@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/moby/moby/client"
 	"golang.org/x/term"
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/commandstream"
 )
 
 // This file has what `skep exec` and `skep run` do with their standard input and their terminal.
@@ -36,6 +38,26 @@ func guardInput(a *cmdutil.App, forwards bool, run func() error) error {
 	}
 	a.Warn(dropped.Error()) // the exit code stays the command's
 	return err
+}
+
+// sendInput sends the input of a command, if it has any, and its end. It returns only the errors of reading: the output
+// shows whether the connection has broken.
+func sendInput(conn io.Writer, in io.Reader, hasInput, isTerminal bool) error {
+	frames, buf := commandstream.Writer(conn, commandstream.Stdin), make([]byte, 32<<10)
+	for hasInput {
+		n, err := in.Read(buf)
+		if _, unsent := frames.Write(buf[:n]); unsent != nil {
+			return nil //nolint:nilerr // the command may have ended first
+		}
+		if err == io.EOF && !isTerminal { // the input of a terminal ends only if that is gone
+			break
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_ = commandstream.End(conn, nil) // the command may have ended first
+	return nil
 }
 
 // terminalOf returns the stream's terminal, or nil if it is not one.

@@ -138,5 +138,5 @@ func (f *forwarder) dial(ctx context.Context) (_ net.Conn, input io.Reader, _ er
 	if err != nil {
 		return nil, nil, err
 	}
-	return dialUpgrade(ctx, f.daemon, fmt.Sprintf("/containers/%s/forward?port=%d", t.Status.ContainerStatus.ContainerID, f.port))
+	return dialUpgrade(ctx, f.daemon, fmt.Sprintf("/containers/%s/forward?port=%d", t.Status.ContainerStatus.ContainerID, f.port), nil)
 }

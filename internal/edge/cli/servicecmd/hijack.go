@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -15,11 +16,18 @@ import (
 )
 
 // dialUpgrade posts a request that turns its connection into a stream. input is what the daemon sends on it.
-func dialUpgrade(ctx context.Context, d *client.Client, path string) (_ net.Conn, input io.Reader, _ error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+client.DummyHost+path, http.NoBody)
+func dialUpgrade(ctx context.Context, d *client.Client, path string, body any) (_ net.Conn, input io.Reader, _ error) {
+	var data bytes.Buffer
+	if body != nil {
+		if err := json.NewEncoder(&data).Encode(body); err != nil {
+			return nil, nil, err
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+client.DummyHost+path, &data)
 	if err != nil {
 		return nil, nil, err
 	}
+	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", "tcp")
 	conn, err := d.Dialer()(ctx)

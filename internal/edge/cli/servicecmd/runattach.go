@@ -29,7 +29,7 @@ type commandStream struct {
 // attachTo connects the app's streams to a container, which then starts. It calls fail if that ends prematurely.
 func (w *runWatch) attachTo(ctx context.Context, container string, fail func(error)) (*commandStream, error) {
 	name := w.started.GetServiceName()
-	conn, output, err := dialUpgrade(ctx, w.docker, "/containers/"+container+"/command")
+	conn, output, err := dialUpgrade(ctx, w.docker, "/containers/"+container+"/command", nil)
 	if err != nil {
 		return nil, fmt.Errorf("attach to job %s: %w", name, err)
 	}
@@ -46,7 +46,7 @@ func (w *runWatch) attachTo(ctx context.Context, container string, fail func(err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	go func() { // ends with the input or with this process
-		if err := w.sendInput(conn); err != nil {
+		if err := sendInput(conn, w.app.In, w.attach.GetInput(), w.attach.GetTerminal()); err != nil {
 			fail(fmt.Errorf("job %s: read standard input: %w", name, err))
 		}
 	}()
@@ -62,26 +62,6 @@ func (w *runWatch) attachTo(ctx context.Context, container string, fail func(err
 		}
 	}()
 	return s, nil
-}
-
-// sendInput sends the input of a command, if it has any, and its end. It returns only the errors of reading: the output
-// shows whether the connection has broken.
-func (w *runWatch) sendInput(conn net.Conn) error {
-	frames, buf := commandstream.Writer(conn, commandstream.Stdin), make([]byte, 32<<10)
-	for w.attach.GetInput() {
-		n, err := w.app.In.Read(buf)
-		if _, unsent := frames.Write(buf[:n]); unsent != nil {
-			return nil //nolint:nilerr // the command may have ended first
-		}
-		if err == io.EOF && !w.attach.GetTerminal() { // the input of a terminal ends only if that is gone
-			break
-		}
-		if err != nil {
-			return err
-		}
-	}
-	_ = commandstream.End(conn, nil) // the command may have ended first
-	return nil
 }
 
 // finish waits for the rest of the output of a run, and returns why that is incomplete. run is nil if it has not ended.

@@ -35,12 +35,12 @@ func (a *API) annotateEntry(r *http.Request) {
 	case strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/forward"):
 		authz.SetChange(r.Context(), "port: "+r.URL.Query().Get("port"))
 	case r.PathValue("name") != "" && r.Method == http.MethodPost && httpapi.PeekJSON(r, &exec) == nil && len(exec.Cmd) > 0:
-		authz.SetChange(r.Context(), describeExec(&exec))
+		authz.SetChange(r.Context(), DescribeExec(&exec))
 	}
 }
 
-// describeExec summarizes an exec, without its environment. The command is last, because a long one is cut off.
-func describeExec(exec *container.ExecCreateRequest) string {
+// DescribeExec summarizes an exec, without its environment. The command is last, because a long one is cut off.
+func DescribeExec(exec *container.ExecCreateRequest) string {
 	text := "command:"
 	for _, arg := range exec.Cmd {
 		if quoted := strconv.Quote(arg); arg == "" || strings.Contains(arg, " ") || quoted != `"`+arg+`"` {

@@ -62,11 +62,11 @@ func (a *API) containerRoutes() []httpapi.Route {
 		},
 		{
 			Pattern: "POST /containers/{name...}/exec", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
-			Summary: "created an exec in container", Advice: execAdvice, Handler: a.createExec,
+			Summary: "created an exec in container", Advice: ExecAdvice, Handler: a.createExec,
 		},
 		{
 			Pattern: "POST /containers/{name...}/forward", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
-			Audit: httpapi.AuditSession, Summary: "forwarded a connection to container", Advice: execAdvice, Handler: a.forwardPort,
+			Audit: httpapi.AuditSession, Summary: "forwarded a connection to container", Advice: ExecAdvice, Handler: a.forwardPort,
 		},
 		{Pattern: "POST /containers/{name...}/kill", Role: users.Admin, Remote: true, Summary: "killed container", Handler: a.killContainer},
 		{Pattern: "POST /containers/{name...}/pause", Role: users.Admin, Summary: "paused container", Handler: a.pauseContainer},
@@ -133,5 +133,5 @@ func (a *API) volumeRoutes() []httpapi.Route {
 	}
 }
 
-// execAdvice is for operators of the whole swarm, whose scope would include the containers that admins started.
-const execAdvice = "ask an admin; operators may exec only if they are limited to stacks"
+// ExecAdvice is for operators of the whole swarm, whose scope would include the containers that admins started.
+const ExecAdvice = "ask an admin; operators may exec only if they are limited to stacks"

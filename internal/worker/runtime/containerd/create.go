@@ -68,6 +68,16 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		*host = *opts.HostConfig
 	}
 	cfg := docker.Merge(opts.Config, &img.Config.Config)
+	if opts.Beside != "" {
+		target, err := e.runningDonor(opts.Beside)
+		if err != nil {
+			return "", nil, err
+		}
+		if target.locked {
+			return "", nil, errLockedContainer(target.ID)
+		}
+		configureDebug(cfg, host, opts.Config, &target)
+	}
 	warnings, err := e.validate(cfg, host, opts)
 	if err != nil {
 		return "", nil, err
@@ -91,7 +101,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	c := newRecord(saved{
 		ID: id, Name: name, Created: time.Now().UTC(), ImageID: img.ID, Config: cfg, Host: host,
 		Status: container.StateCreated, HasFiles: len(files)+len(opts.SecretEnv) > 0, HasSecretEnv: len(opts.SecretEnv) > 0,
-		Attachments: networks.Attachments, Links: links,
+		Attachments: networks.Attachments, Links: links, Beside: opts.Beside,
 	})
 	if cfg.Hostname == "" {
 		cfg.Hostname = id[:12]

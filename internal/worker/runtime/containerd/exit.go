@@ -294,7 +294,7 @@ func stateAfterExit(s saved, x shim.Exit) saved {
 	return s
 }
 
-// removeLater removes an auto-remove container in the background.
+// removeLater removes a container in the background.
 func (e *Engine) removeLater(c *record) {
 	e.background(func(ctx context.Context) {
 		if err := e.Remove(ctx, c.id, true, true); err != nil {

@@ -60,6 +60,9 @@ func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Proce
 		defer c.release()
 	}
 	s := e.view(c)
+	if first && s.Beside != "" { // its client was connected to the previous daemon
+		e.found = append(e.found, func(context.Context) { e.removeLater(c) })
+	}
 	if !first && isRunning(s) && !alive(t) { // it may have been started since the list was made
 		var err error
 		if t, err = e.task(ctx, c.id); err != nil {

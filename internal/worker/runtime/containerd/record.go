@@ -50,6 +50,8 @@ type saved struct {
 	// ProcessLabel and MountLabel are its SELinux labels. They are not sealed, for the same reason.
 	ProcessLabel string `json:",omitempty"`
 	MountLabel   string `json:",omitempty"`
+	// Beside is set for a debug container, as in runtime.CreateOptions.
+	Beside string `json:",omitempty"`
 
 	Status     container.ContainerState
 	Pid        int

@@ -49,7 +49,11 @@ func (e *Engine) spec(ctx context.Context, oci *ociRuntime, rootfs []rootMount, 
 	for _, name := range []string{netconfig.ResolvFile, netconfig.HostnameFile, netconfig.HostsFile} {
 		c.Etc = append(c.Etc, filepath.Join(e.containerDir(s.ID), name))
 	}
-	spec, err := ocispec.New(c, m, layers(archive.Layers(rootfs)))
+	accounts, err := e.accountsOf(ctx, s, rootfs)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := ocispec.New(c, m, layers(archive.Layers(accounts)))
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,221 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/moby/moby/api/types"
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/access/users"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/commandstream"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+)
+
+// This file runs the debug containers of `skep exec --image`. Each lives as long as the request that has created it.
+
+// DebugPattern is the route of debug containers, on managers and on the node of the task.
+const DebugPattern = "POST /containers/{name...}/debug"
+
+const (
+	// maxDebugContainers bounds the debug containers of one task, since quotas do not count them. Further ones are refused.
+	maxDebugContainers = 4
+	// debugHeartbeat is the interval of the empty frames that detect a lost client while a command does not read its input.
+	debugHeartbeat = 5 * time.Second
+)
+
+// DebugOrder is a request for a debug container that a manager has authorized.
+type DebugOrder struct {
+	commandstream.DebugRequest
+
+	// RegistryAuth holds the credentials for the image, as in a task.
+	RegistryAuth string
+	// Warnings are for the user.
+	Warnings []string
+}
+
+// PullFunc makes an image available as for a task of a service.
+type PullFunc func(ctx context.Context, service string, spec *api.ContainerSpec) error
+
+// DebugRoute returns the route that takes a DebugOrder. It checks no rule for images, so only managers may reach it.
+func (a *API) DebugRoute(pull PullFunc) httpapi.Route {
+	return httpapi.Route{Pattern: DebugPattern, Role: users.Admin, Remote: true, Handler: func(w http.ResponseWriter, r *http.Request) error {
+		s := &debugSession{engine: a.engine, log: a.log, pull: pull}
+		if err := httpapi.ReadJSON(w, r, &s.order); err != nil {
+			return err
+		}
+		task, err := a.engine.Inspect(r.Context(), target(r))
+		if err != nil {
+			return err
+		}
+		conn, err := httpapi.Hijack(w, r, types.MediaTypeMultiplexedStream)
+		if err != nil {
+			return err
+		}
+		defer conn.Finish()
+		s.task, s.client = task, conn
+		_ = commandstream.End(conn, s.serve(context.WithoutCancel(r.Context()))) // the client may have gone
+		return nil
+	}}
+}
+
+// debugSession is one client's debug container.
+type debugSession struct {
+	engine runtime.Engine
+	log    *slog.Logger
+	pull   PullFunc
+	order  DebugOrder
+	task   *container.InspectResponse
+	client io.ReadWriter // safe for concurrent writes
+}
+
+// serve runs the command and sends its exit code. The container is removed when it returns.
+func (s *debugSession) serve(base context.Context) error {
+	ctx, abort := context.WithCancelCause(base)
+	defer abort(nil)
+	taskEnded, err := s.engine.Wait(ctx, s.task.ID, container.WaitConditionNotRunning)
+	if err != nil {
+		return err
+	}
+	go s.watch(ctx, taskEnded, abort)
+	for _, warning := range s.order.Warnings {
+		s.print("WARNING: " + warning)
+	}
+	spec := &api.ContainerSpec{Image: s.order.Image, PullOptions: &api.ContainerSpec_PullOptions{RegistryAuth: s.order.RegistryAuth}}
+	if err := s.pull(ctx, s.task.Config.Labels[model.ServiceNameLabel], spec); err != nil {
+		return causeOr(ctx, err)
+	}
+	id, err := s.create(base)
+	if err != nil {
+		return err
+	}
+	// Ending the attachment closes the command's input. That follows the removal, so that it cannot act on a part of it.
+	attachment, detach := context.WithCancel(base)
+	defer detach()
+	stdin, input := io.Pipe()
+	defer stdin.Close() //nolint:errcheck // it never fails
+	defer s.remove(base, id)
+	go func() { abort(s.receive(ctx, id, input)) }() // ends with the connection
+	code, err := s.run(ctx, id, func() error {
+		output := ignoreErrors{s.client}
+		return s.engine.Attach(attachment, id, runtime.Stdio{
+			Stdin: stdin, Stdout: commandstream.Writer(output, commandstream.Stdout), Stderr: commandstream.Writer(output, commandstream.Stderr),
+		})
+	})
+	if err != nil {
+		return causeOr(ctx, err)
+	}
+	return commandstream.Send(s.client, commandstream.Exit, code)
+}
+
+// causeOr returns why ctx has ended, or else err.
+func causeOr(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// watch aborts the session when its task or its client is gone.
+func (s *debugSession) watch(ctx context.Context, taskEnded <-chan runtime.WaitResult, abort context.CancelCauseFunc) {
+	heartbeats := commandstream.Writer(s.client, commandstream.Stdout)
+	for tick := time.Tick(debugHeartbeat); ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+		case <-taskEnded:
+			abort(errors.New("the task has stopped"))
+		case <-tick:
+			if _, err := heartbeats.Write(nil); err != nil {
+				abort(err)
+			}
+		}
+	}
+}
+
+// receive handles the client's frames until the connection ends, and returns why it has.
+func (s *debugSession) receive(ctx context.Context, id string, input *io.PipeWriter) error {
+	frames := map[byte]io.Writer{
+		commandstream.Stdin: ignoreErrors{input},
+		commandstream.Resize: commandstream.Receiver[commandstream.Size](func(size commandstream.Size) {
+			_ = s.engine.Resize(ctx, id, uint32(size.Width), uint32(size.Height)) // the command may not be running
+		}),
+	}
+	for {
+		if err := commandstream.Copy(frames, s.client); err != nil {
+			return err
+		}
+		_ = input.Close() // it never fails
+	}
+}
+
+// create creates the container under the first of the task's names for debug containers that is free.
+func (s *debugSession) create(ctx context.Context) (string, error) {
+	o := &s.order
+	opts := runtime.CreateOptions{
+		Beside: s.task.ID,
+		Config: &container.Config{
+			Image: o.Image, Entrypoint: o.Cmd, User: o.User, WorkingDir: o.WorkingDir, Env: o.Env,
+			Tty: o.Tty, OpenStdin: o.Stdin, StdinOnce: o.Stdin,
+		},
+		HostConfig: &container.HostConfig{ConsoleSize: [2]uint{o.Size.Height, o.Size.Width}},
+	}
+	for n := range maxDebugContainers {
+		opts.Name = fmt.Sprintf("%s.debug-%d", s.task.Name, n+1)
+		id, _, err := s.engine.Create(ctx, opts)
+		if model.KindOf(err) != model.Exists {
+			return id, err
+		}
+	}
+	return "", fmt.Errorf("the task already has %d debug containers: end one of them", maxDebugContainers)
+}
+
+// run starts the container once attach is waiting for it, and returns its exit code when attach has sent all output.
+func (s *debugSession) run(ctx context.Context, id string, attach func() error) (int, error) {
+	exited, err := s.engine.Wait(ctx, id, container.WaitConditionNextExit)
+	if err != nil {
+		return 0, err
+	}
+	sent := make(chan error, 1)
+	go func() { sent <- attach() }()
+	if err := s.engine.AwaitAttach(ctx, id); err != nil {
+		return 0, err
+	}
+	if err := s.engine.Start(ctx, id); err != nil {
+		s.print(err.Error()) // as for an exec
+		return docker.StartExitCode(err), nil
+	}
+	select {
+	case err = <-sent:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		return 0, err
+	}
+	result := <-exited // also when ctx ends
+	return result.ExitCode, result.Err
+}
+
+func (s *debugSession) remove(ctx context.Context, id string) {
+	if err := s.engine.Remove(ctx, id, true, true); err != nil && model.KindOf(err) != model.NotFound {
+		s.log.Warn("a debug container stays until the daemon restarts", slog.String("container_id", id), slog.Any("error", err))
+	}
+}
+
+// print sends a line to the client's standard error.
+func (s *debugSession) print(line string) {
+	end := "\n"
+	if s.order.Tty {
+		end = "\r\n"
+	}
+	_, _ = io.WriteString(commandstream.Writer(s.client, commandstream.Stderr), line+end) // watch notices a lost client
+}
