@@ -78,6 +78,7 @@ func TestExecImage(t *testing.T) {
 	want(shop, debug("missing"), 127, "not found")
 	want(blog, debug("ps"), 1, "no service or task shop_web")
 	p.Must(t, "piped", "exec -i --image busybox shop_web tr a-z A-Z", "PIPED")
+	p.Must(t, strings.Repeat("x", 8<<20), "exec -i --image busybox shop_web wc -c", "8388608")
 	session := "stty cols 101 rows 33; " + harness.SkepBinary(t) + " -H unix://" + s.Node(t, "m1").Socket +
 		" exec -t -i=false --image busybox shop_web sh -c 'sleep 1; stty size'"
 	if out := harness.Run(t, "script", "-qec", session, "/dev/null"); !strings.Contains(out, "33 101") {

@@ -11,6 +11,8 @@ const (
 	Resize byte = 5
 	// Exit has the exit code, and precedes the last frame.
 	Exit byte = 6
+	// Consumed acknowledges one frame of input, and has its length.
+	Consumed byte = 7
 )
 
 // DebugRequest asks for a debug container: a command from another image, beside a task.

@@ -41,14 +41,15 @@ func runDebug(ctx context.Context, a *cmdutil.App, d *client.Client, container, 
 		}
 		defer restore()
 	}
+	input := commandstream.NewWindow(a.In)
 	go func() { // ends with the input or with this process
-		if err := sendInput(conn, a.In, o.AttachStdin, o.TTY); err != nil {
+		if err := sendInput(conn, input, o.AttachStdin, o.TTY); err != nil {
 			abort(fmt.Errorf("read standard input: %w", err))
 		}
 	}()
 	code := 0
 	err = commandstream.Copy(map[byte]io.Writer{
-		commandstream.Stdout: cmdutil.Raw(a.Out), commandstream.Stderr: cmdutil.Raw(a.Err),
+		commandstream.Stdout: cmdutil.Raw(a.Out), commandstream.Stderr: cmdutil.Raw(a.Err), commandstream.Consumed: input,
 		commandstream.Exit: commandstream.Receiver[int](func(sent int) { code = sent }),
 	}, output)
 	switch {

@@ -1,13 +1,13 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"time"
 
 	"github.com/moby/moby/api/types"
 	"github.com/moby/moby/api/types/container"
@@ -26,12 +26,8 @@ import (
 // DebugPattern is the route of debug containers, on managers and on the node of the task.
 const DebugPattern = "POST /containers/{name...}/debug"
 
-const (
-	// maxDebugContainers bounds the debug containers of one task, since quotas do not count them. Further ones are refused.
-	maxDebugContainers = 4
-	// debugHeartbeat is the interval of the empty frames that detect a lost client while a command does not read its input.
-	debugHeartbeat = 5 * time.Second
-)
+// maxDebugContainers bounds the debug containers of one task, since quotas do not count them. Further ones are refused.
+const maxDebugContainers = 4
 
 // DebugOrder is a request for a debug container that a manager has authorized.
 type DebugOrder struct {
@@ -86,7 +82,12 @@ func (s *debugSession) serve(base context.Context) error {
 	if err != nil {
 		return err
 	}
-	go s.watch(ctx, taskEnded, abort)
+	go func() {
+		<-taskEnded // also when ctx ends
+		abort(errors.New("the task has stopped"))
+	}()
+	queue, sizes := commandstream.NewQueue(), make(chan commandstream.Size, 1)
+	go func() { abort(s.receive(queue, sizes)) }() // ends with the connection
 	for _, warning := range s.order.Warnings {
 		s.print("WARNING: " + warning)
 	}
@@ -104,8 +105,8 @@ func (s *debugSession) serve(base context.Context) error {
 	stdin, input := io.Pipe()
 	defer stdin.Close() //nolint:errcheck // it never fails
 	defer s.remove(base, id)
-	go func() { abort(s.receive(ctx, id, input)) }() // ends with the connection
-	code, err := s.run(ctx, id, func() error {
+	go func() { _ = queue.Deliver(ctx, input, s.client) }() // the command or the client may end first
+	code, err := s.run(ctx, id, sizes, func() error {
 		output := ignoreErrors{s.client}
 		return s.engine.Attach(attachment, id, runtime.Stdio{
 			Stdin: stdin, Stdout: commandstream.Writer(output, commandstream.Stdout), Stderr: commandstream.Writer(output, commandstream.Stderr),
@@ -125,36 +126,25 @@ func causeOr(ctx context.Context, err error) error {
 	return err
 }
 
-// watch aborts the session when its task or its client is gone.
-func (s *debugSession) watch(ctx context.Context, taskEnded <-chan runtime.WaitResult, abort context.CancelCauseFunc) {
-	heartbeats := commandstream.Writer(s.client, commandstream.Stdout)
-	for tick := time.Tick(debugHeartbeat); ctx.Err() == nil; {
-		select {
-		case <-ctx.Done():
-		case <-taskEnded:
-			abort(errors.New("the task has stopped"))
-		case <-tick:
-			if _, err := heartbeats.Write(nil); err != nil {
-				abort(err)
-			}
-		}
-	}
-}
-
-// receive handles the client's frames until the connection ends, and returns why it has.
-func (s *debugSession) receive(ctx context.Context, id string, input *io.PipeWriter) error {
+// receive reads the client's frames until the connection ends, and returns why it has. It is the only sender on sizes,
+// which keeps the newest one.
+func (s *debugSession) receive(input commandstream.Queue, sizes chan commandstream.Size) error {
 	frames := map[byte]io.Writer{
-		commandstream.Stdin: ignoreErrors{input},
+		commandstream.Stdin: input,
 		commandstream.Resize: commandstream.Receiver[commandstream.Size](func(size commandstream.Size) {
-			_ = s.engine.Resize(ctx, id, uint32(size.Width), uint32(size.Height)) // the command may not be running
+			select {
+			case <-sizes:
+			default:
+			}
+			sizes <- size
 		}),
 	}
-	for {
-		if err := commandstream.Copy(frames, s.client); err != nil {
-			return err
-		}
-		_ = input.Close() // it never fails
+	if err := commandstream.Copy(frames, s.client); err != nil {
+		return err
 	}
+	close(input)
+	delete(frames, commandstream.Stdin)
+	return cmp.Or(commandstream.Copy(frames, s.client), commandstream.ErrBroken)
 }
 
 // create creates the container under the first of the task's names for debug containers that is free.
@@ -179,7 +169,7 @@ func (s *debugSession) create(ctx context.Context) (string, error) {
 }
 
 // run starts the container once attach is waiting for it, and returns its exit code when attach has sent all output.
-func (s *debugSession) run(ctx context.Context, id string, attach func() error) (int, error) {
+func (s *debugSession) run(ctx context.Context, id string, sizes <-chan commandstream.Size, attach func() error) (int, error) {
 	exited, err := s.engine.Wait(ctx, id, container.WaitConditionNextExit)
 	if err != nil {
 		return 0, err
@@ -193,16 +183,20 @@ func (s *debugSession) run(ctx context.Context, id string, attach func() error) 
 		s.print(err.Error()) // as for an exec
 		return docker.StartExitCode(err), nil
 	}
-	select {
-	case err = <-sent:
-	case <-ctx.Done():
-		err = ctx.Err()
+	for {
+		select {
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		case size := <-sizes:
+			_ = s.engine.Resize(ctx, id, uint32(size.Width), uint32(size.Height)) // the command may have ended
+		case err := <-sent:
+			if err != nil {
+				return 0, err
+			}
+			result := <-exited // also when ctx ends
+			return result.ExitCode, result.Err
+		}
 	}
-	if err != nil {
-		return 0, err
-	}
-	result := <-exited // also when ctx ends
-	return result.ExitCode, result.Err
 }
 
 func (s *debugSession) remove(ctx context.Context, id string) {
@@ -217,5 +211,5 @@ func (s *debugSession) print(line string) {
 	if s.order.Tty {
 		end = "\r\n"
 	}
-	_, _ = io.WriteString(commandstream.Writer(s.client, commandstream.Stderr), line+end) // watch notices a lost client
+	_, _ = io.WriteString(commandstream.Writer(s.client, commandstream.Stderr), line+end) // receive notices a lost client
 }
