@@ -58,7 +58,8 @@ func TestChangesOfStack(t *testing.T) {
 	const exec = "POST /containers/{name...}/exec"
 	for _, r := range []audit.Record{
 		{What: "POST /services/{id}/update", Object: "shop_web", Time: time.Now().Add(-2 * time.Hour)},
-		{What: "POST /services/{id}/update", Object: "blog_web"},
+		{What: "POST /skep/v1/variables/{name}", Object: "shop", Time: time.Now().Add(-3 * time.Hour)},
+		{What: "POST /services/{id}/update", Object: "shopping_web"},
 		{What: exec, Object: "c1", Service: "shop_web", Change: "command: login secret"},
 		{What: "POST /exec/{id}/start", Object: "e1", Service: "shop_web"},
 		{What: exec, Object: "c2", Service: "blog_web"},
@@ -71,7 +72,7 @@ func TestChangesOfStack(t *testing.T) {
 		user, since string
 		want        []string // objects and changes
 	}{
-		{"", "", []string{"shop_web", "c1command: login secret"}},
+		{"", "", []string{"shop", "shop_web", "c1command: login secret"}},
 		{"", lastHour, []string{"c1command: login secret"}},
 		{"anna", lastHour, []string{"c1"}},
 		{"bert", "", nil},

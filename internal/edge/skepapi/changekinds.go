@@ -72,7 +72,7 @@ func WrittenKinds() map[string]string {
 // an entry into a task, within the scope if there is one. written is the result of WrittenKinds.
 func seenBy(scope users.Scope, written map[string]string, c client.Change) bool {
 	if c.Service != "" && isEntry(c.What) {
-		return (c.Outcome == audit.Done || c.Outcome == audit.Begun) && scope.Holds(c.Service)
+		return scope.Holds(c.Service) // whatever its outcome, or a refused one would seem to be in progress
 	}
 	k, completed := kinds.Named(written[c.What]), c.Outcome == audit.Done && !c.DryRun
 	return completed && c.Object != "" && k.Changes == kinds.Listed && k.HeldBy(scope, cmp.Or(c.Name, c.Object))
@@ -87,8 +87,11 @@ func isEntry(what string) bool {
 // limited returns a record without what only admins and auditors may see.
 func limited(r audit.Record) audit.Record {
 	r.From = ""
-	if r.What == putGit || isEntry(r.What) { // a URL or a command may hold a password
+	if r.What == putGit {
 		r.Change = ""
+	}
+	if isEntry(r.What) { // a command may hold a password
+		r.Change, r.Reason = "", ""
 	}
 	return r
 }
