@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"os/exec"
 	"path/filepath"
@@ -72,7 +75,7 @@ func TestExecImage(t *testing.T) {
 
 	want(shop, []string{"exec", "shop_web", "no-shell"}, 127, "skep exec --image busybox shop_web")
 	want(shop, debug("ps"), 0, "nc -ll -p 8080")
-	want(shop, debug("sh", "-c", "cat /proc/1/root/greeting; nc 127.0.0.1 8080; sleep 999 & exit 7"), 7, "hello", "served")
+	want(shop, debug("sh", "-c", "cat /proc/1/root/greeting; nc web 8080; sleep 999 & exit 7"), 7, "hello", "served")
 	want(shop, debug("sh", "-c", "id; grep -e CapBnd -e NoNewPrivs -e Seccomp: /proc/self/status; touch /tmp/a /proc/1/root/a"), 1,
 		"uid=1000 gid=1000", "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2", "/tmp/a: Read-only", "root/a: Read-only")
 	want(shop, debug("missing"), 127, "not found")
@@ -115,6 +118,11 @@ func TestExecImage(t *testing.T) {
 		return nil
 	})
 
+	key, _, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKIXPublicKey(key)
+	p.Write(t, "key.pub", string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	p.Must(t, "", "trust add docker.io/library/busybox --key key.pub")
+	want(shop, debug("ps"), 1, "sign")
 	p.Must(t, "", "policy set allowed-registries skep.example")
 	want(shop, debug("ps"), 1, "allowed-registries")
 	p.Must(t, "", "audit ls shop --since 1h", "shop-operator", "image: busybox:latest@sha256:", "command: ps", "/services/create")

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// This file has the flow control for the input of debug containers. The end of a connection arrives behind its data, so a
-// node notices a lost client only if it keeps reading while the command does not.
+// This file has the flow control for the input of debug containers. The end of a connection arrives behind its data, so
+// a node notices a lost client only if it keeps reading while the command does not.
 
 // windowFrames is how many frames of input, of up to 32 KiB each, may be unacknowledged. The client then waits.
 const windowFrames = 32

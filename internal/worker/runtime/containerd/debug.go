@@ -14,7 +14,7 @@ import (
 // This file confines debug containers, which run another image beside a target container. Their users may have fewer
 // rights than an admin, so nothing in the image may add a privilege.
 
-// configureDebug turns cfg and host into those of a debug container. cfg is asked merged with the image's configuration.
+// configureDebug turns cfg and host into those of a debug container. cfg is the merge of asked and the image.
 func configureDebug(cfg *container.Config, host *container.HostConfig, asked *container.Config, target *saved) {
 	cfg.User, cfg.Hostname = cmp.Or(asked.User, target.Config.User), target.Config.Hostname
 	cfg.Labels = asked.Labels // programs that watch the node, such as proxies, act on labels

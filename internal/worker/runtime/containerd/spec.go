@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"path/filepath"
@@ -47,7 +48,7 @@ func (e *Engine) spec(ctx context.Context, oci *ociRuntime, rootfs []rootMount, 
 		return nil, err
 	}
 	for _, name := range []string{netconfig.ResolvFile, netconfig.HostnameFile, netconfig.HostsFile} {
-		c.Etc = append(c.Etc, filepath.Join(e.containerDir(s.ID), name))
+		c.Etc = append(c.Etc, filepath.Join(e.containerDir(cmp.Or(s.Beside, s.ID)), name)) // a debug container has its target's DNS
 	}
 	accounts, err := e.accountsOf(ctx, s, rootfs)
 	if err != nil {
