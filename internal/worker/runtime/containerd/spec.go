@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"path/filepath"
@@ -47,9 +48,13 @@ func (e *Engine) spec(ctx context.Context, oci *ociRuntime, rootfs []rootMount, 
 		return nil, err
 	}
 	for _, name := range []string{netconfig.ResolvFile, netconfig.HostnameFile, netconfig.HostsFile} {
-		c.Etc = append(c.Etc, filepath.Join(e.containerDir(s.ID), name))
+		c.Etc = append(c.Etc, filepath.Join(e.containerDir(cmp.Or(s.Beside, s.ID)), name)) // a debug container has its target's DNS
 	}
-	spec, err := ocispec.New(c, m, layers(archive.Layers(rootfs)))
+	accounts, err := e.accountsOf(ctx, s, rootfs)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := ocispec.New(c, m, layers(archive.Layers(accounts)))
 	if err != nil {
 		return nil, err
 	}
