@@ -229,7 +229,7 @@ type KeepImageRequest struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// True if a registry has the image, which ends its retention.
 	InRegistry bool `protobuf:"varint,3,opt,name=in_registry,json=inRegistry,proto3" json:"in_registry,omitempty"`
-	// The node that has the image; empty for the calling manager.
+	// The node that has the image, or that is to get a copy of a retained one; empty for the calling manager.
 	NodeId        string `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
