@@ -27,7 +27,7 @@ for platform; do
 		(cd "$work/$platform" && touch -d "@$SOURCE_DATE_EPOCH" ./* && zip -qX "$archive.zip" copyright skep.exe)
 	fi
 done
-pack examples/notes/{README.md,Dockerfile,requirements.txt,*.py,migrations/*.sql} \
+pack examples/notes/{README.md,Dockerfile,requirements.txt,*.py,migrations/*.sql} examples/prometheus/{README.md,*.{yaml,yml}} \
 	examples/wordpress/{README.md,*.yaml} examples/shop/{README.md,*.{yaml,py,sql}} >"$dist/examples.tar.gz"
 install -m 755 packaging/install.sh "$dist"
 (cd "$dist" && sha256sum -- *"${version%-dev}"* examples.tar.gz install.sh >SHA256SUMS)
