@@ -40,6 +40,7 @@ var hopByHop = []string{"Connection", "Keep-Alive", "Te", "Transfer-Encoding", "
 var deliberate = []difference{
 	{listed: "forwarding headers", aspects: prefixed("request ",
 		"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Real-Ip", "Proxy")},
+	{listed: "`X-Request-Id` is set", aspects: []string{"request X-Request-Id", "response X-Request-Id"}},
 	{listed: "hop-by-hop headers", aspects: slices.Concat(prefixed("request ", hopByHop...), prefixed("response ", hopByHop...))},
 	{listed: "`Date`", aspects: []string{"response Date"}, applies: added},
 	{

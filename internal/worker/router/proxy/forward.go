@@ -54,7 +54,7 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	out := &x.out
 	*out, x.url = *r, url.URL{Scheme: s.Protocol.scheme(), Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
 	out.RequestURI, out.Close, out.Body, out.URL = "", false, nil, &x.url
-	x.setCredentials(out)
+	x.identify(out)
 	if s.Strip {
 		setPath(out.URL, cmp.Or(rest, "/"))
 	} else {
@@ -68,11 +68,13 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	return out
 }
 
-// setCredentials sets the identity that a check has granted, and removes the sessions that the task must not see.
-func (x *exchange) setCredentials(out *http.Request) {
+// identify sets the identity that a check has granted and the request's ID, which a check cannot replace. It removes
+// the sessions that the task must not see.
+func (x *exchange) identify(out *http.Request) {
 	if x.route.auth != nil {
 		x.route.auth.setIdentity(out, x.granted)
 	}
+	out.Header[requestIDHeader] = x.id[:]
 	x.table.hideSessions(out.Header, x.route.service)
 }
 

@@ -473,13 +473,13 @@ func TestAccessLog(t *testing.T) {
 			_, _ = io.WriteString(w, "hello")
 		})}}, "shop.test")
 		c := r.client(visitor, 2)
-		get(c, "https://shop.test/a%20b%0A?token=secret")
+		first := get(c, "https://shop.test/a%20b%0A?token=secret").Header.Get(requestIDHeader)
 		r.route("web", Service{Tasks: []Task{taskAt("web.2", 2)}}, "shop.test")
-		get(c, "https://shop.test/")
+		second := get(c, "https://shop.test/").Header.Get(requestIDHeader)
 		synctest.Wait()
 		a := r.Report().Activity["web"]
-		want := "946684800012345000 203.0.113.9 GET shop.test/a%20b%0A HTTP/2.0 200 5B 12.3ms web.1\n" +
-			"946684800012345000 203.0.113.9 GET shop.test/ HTTP/2.0 502 16B 0.0ms web.2 connection refused\n"
+		want := "946684800012345000 203.0.113.9 GET shop.test/a%20b%0A HTTP/2.0 200 5B 12.3ms web.1 id=" + first + "\n" +
+			"946684800012345000 203.0.113.9 GET shop.test/ HTTP/2.0 502 16B 0.0ms web.2 id=" + second + " connection refused\n"
 		if string(a.Log) != want || a.Responses != [5]uint64{0, 1, 0, 0, 1} || a.Durations != [12]uint64{1, 0, 1} {
 			t.Errorf("%s%v %v", a.Log, a.Responses, a.Durations)
 		}

@@ -87,7 +87,7 @@ func (x *exchange) check(uri string) bool {
 	}
 	check := &exchange{
 		proxy: x.proxy, table: x.table, conn: x.conn, r: request.WithContext(ctx), start: time.Now(),
-		host: auth.url.Host, path: auth.path, client: x.client, route: server, checked: checked,
+		host: auth.url.Host, path: auth.path, client: x.client, id: x.id, route: server, checked: checked,
 	}
 	switch err := check.sendCheck(rest); {
 	case err == nil:

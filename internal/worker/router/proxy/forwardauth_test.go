@@ -53,7 +53,7 @@ func TestCheckDescribesTheRequest(t *testing.T) {
 		want := seen{Host: "login.test", URI: "/auth/check?group=a", Proto: "HTTP/1.1", Header: http.Header{
 			"Authorization": {"Bearer x"}, "User-Agent": {"test"}, "X-Forwarded-For": {"192.0.2.7"}, "X-Real-Ip": {"192.0.2.7"},
 			"X-Forwarded-Host": {"wiki.test"}, "X-Forwarded-Port": {"443"}, "X-Forwarded-Proto": {"https"},
-			"X-Forwarded-Method": {"POST"}, "X-Forwarded-Uri": {"/a%2Fb?c"},
+			"X-Forwarded-Method": {"POST"}, "X-Forwarded-Uri": {"/a%2Fb?c"}, requestIDHeader: got.Header[requestIDHeader],
 		}}
 		if d := cmp.Diff(want, got.seen()); d != "" {
 			t.Error(d)

@@ -44,7 +44,7 @@ func isForwardingHeader(name string) bool {
 		return name == "Forwarded"
 	}
 	name = hyphenated(strings.ToLower(name))
-	return name == "x-real-ip" || strings.HasPrefix(name, "x-forwarded-")
+	return name == "x-real-ip" || name == "x-request-id" || strings.HasPrefix(name, "x-forwarded-")
 }
 
 // hyphenated replaces all punctuation in a header name by hyphens. CGI and its successors turn a name into that of a

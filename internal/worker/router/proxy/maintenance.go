@@ -57,7 +57,9 @@ func (x *exchange) respondWithPage() {
 	h := x.w.Header()
 	x.editResponse(h)
 	for name := range h { // the others describe the application's content: they could block the page's styles, or cache it
-		if name != "Strict-Transport-Security" && name != "Set-Cookie" && !strings.HasPrefix(name, "Access-Control-") {
+		appliesToPage := name == requestIDHeader || name == "Strict-Transport-Security" || name == "Set-Cookie" ||
+			strings.HasPrefix(name, "Access-Control-")
+		if !appliesToPage {
 			delete(h, name)
 		}
 	}

@@ -93,7 +93,7 @@ func (x *exchange) readmit(out *http.Request, earlier *route) *http.Request {
 		removeOriginalRequest(h)
 		h["X-Forwarded-Host"] = []string{x.r.Host}
 	}
-	x.setCredentials(out)
+	x.identify(out)
 	return out
 }
 

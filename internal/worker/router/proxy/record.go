@@ -110,6 +110,7 @@ func (x *exchange) appendEntry(b []byte, elapsed time.Duration) []byte {
 	} else {
 		b = append(b, '-')
 	}
+	b = append(append(b, " id="...), x.id[0]...)
 	if x.failure != "" {
 		b = appendText(append(b, ' '), x.failure, ' ')
 	}

@@ -21,8 +21,13 @@ func responseHeaders(values map[string]string) http.Header {
 	return h
 }
 
-// editResponse applies the route's headers to a response, and adds the cookies of its authentication server.
+// editResponse sets the request's ID in a response, applies the route's headers, and adds the cookies of its
+// authentication server.
 func (x *exchange) editResponse(h http.Header) {
+	h[requestIDHeader] = x.id[:]
+	if x.route == nil {
+		return
+	}
 	for name, values := range x.route.headers {
 		if name != "Strict-Transport-Security" || x.secure() { // RFC 6797, section 7.2
 			h[name] = slices.Clip(values) // all requests share them

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/crypto/bcrypt"
 )
 
@@ -162,7 +163,8 @@ func TestForwardingHeaders(t *testing.T) {
 			"Forwarded": {`for="[2001:db8::1]";host="shop.test:8443";proto=https`}, "X-Forwarded-For": {"2001:db8::1"},
 			"X-Real-Ip": {"2001:db8::1"}, "X-Forwarded-Host": {"shop.test:8443"}, "X-Forwarded-Port": {"8443"}, "X-Forwarded-Proto": {"https"},
 		}
-		if diff := cmp.Diff(want, got.Header); diff != "" || got.Host != "shop.test:8443" {
+		exceptID := cmpopts.IgnoreMapEntries(func(name string, _ []string) bool { return name == requestIDHeader })
+		if diff := cmp.Diff(want, got.Header, exceptID); diff != "" || got.Host != "shop.test:8443" {
 			t.Errorf("from a client, host %s: %s", got.Host, diff)
 		}
 		cdn := r.client("10.9.0.1", 1)
@@ -170,7 +172,7 @@ func TestForwardingHeaders(t *testing.T) {
 			"X-Forwarded-For": {"192.0.2.1, 198.51.100.7, 10.9.0.2, 10.9.0.1"}, "X-Real-Ip": {"198.51.100.7"}, "X-Forwarded-Host": {"cdn.test"},
 			"X-Forwarded-Port": {"443"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/forged"},
 		}
-		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header); diff != "" {
+		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header, exceptID); diff != "" {
 			t.Errorf("from a trusted proxy: %s", diff)
 		}
 		forged = append(forged, "X-Real-Ip", "192.0.2.1", "X-Forwarded-Port", "1", "Forwarded", "for=192.0.2.1")
@@ -179,7 +181,7 @@ func TestForwardingHeaders(t *testing.T) {
 		}
 		r.configure(func(s *Settings) { s.TrustedHeaders = []string{"x-forwarded-prefix", "x-forwarded-proto"} })
 		want["X-Forwarded-For"], want["X-Forwarded-Host"] = []string{"198.51.100.7, 10.9.0.1"}, []string{"shop.test"}
-		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header); diff != "" {
+		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header, exceptID); diff != "" {
 			t.Errorf("from a proxy that is trusted with two headers: %s", diff)
 		}
 		for chain, status := range map[string]int{"192.0.2.1, 198.51.100.7": 403, "192.0.2.1, junk": 403, "junk, 192.0.2.1:80": 200} {

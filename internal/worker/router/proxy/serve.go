@@ -34,6 +34,8 @@ type exchange struct {
 	client  netip.Addr
 	route   *route  // nil until one is selected
 	upload  *upload // nil for a request without a body
+	// id is the request's ID. It is an array so that headers can hold it without an allocation.
+	id [1]string
 	// shortBody is the whole upload, if it was read in advance.
 	shortBody []byte
 	// out and url are the request of the first attempt, and cancel ends the current attempt. They are here to save
@@ -70,6 +72,7 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	if x.trusted {
 		x.client = forwarded.Client(r.Header, c.peer, x.table.TrustedProxies)
 	}
+	x.id[0] = x.requestID()
 	if r.ProtoMajor == 1 && r.ContentLength != 0 {
 		// The server reads a body that the handler leaves unread.
 		_ = x.control.SetReadDeadline(x.start.Add(progressTimeout))
@@ -183,9 +186,7 @@ func (x *exchange) respond(status int, text string) {
 	h := x.w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("X-Content-Type-Options", "nosniff")
-	if x.route != nil {
-		x.editResponse(h)
-	}
+	x.editResponse(h)
 	x.writeHeader(status)
 	x.expectProgress()
 	n, _ := io.WriteString(x.w, text) // fails only if the client is gone
