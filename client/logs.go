@@ -24,6 +24,8 @@ type LogsOptions struct {
 	// HTTPS selects the access logs of the HTTPS router instead of the output of tasks. Of names services or stacks, and
 	// Tail applies to each service on each node.
 	HTTPS bool
+	// WithHTTPS adds the access logs of the services and stacks in Of to the output of tasks.
+	WithHTTPS bool
 }
 
 // AccessStream is the LogLine.Stream of a line of an access log.
@@ -60,7 +62,7 @@ type LogLine struct {
 func (c *Client) Logs(ctx context.Context, o LogsOptions) iter.Seq2[LogLine, error] {
 	query := params(map[string]any{
 		"of": o.Of, "since": o.Since, "until": o.Until, "tail": o.Tail, "follow": o.Follow, "stdout": o.Stdout, "stderr": o.Stderr,
-		"find": o.Find, "regexp": o.Regexp, "ignorecase": o.IgnoreCase, "context": o.Context, "https": o.HTTPS,
+		"find": o.Find, "regexp": o.Regexp, "ignorecase": o.IgnoreCase, "context": o.Context, "https": o.HTTPS, "withhttps": o.WithHTTPS,
 	})
 	return func(yield func(LogLine, error) bool) {
 		for line, err := range stream[LogLine](ctx, c, get("/logs", query), "read logs") {

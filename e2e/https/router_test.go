@@ -67,6 +67,7 @@ func TestRouterProcess(t *testing.T) {
 	}{
 		{"confinement", s.confinement},
 		{"logs and metrics", s.logsAndMetrics},
+		{"request ID", s.requestID},
 		{"killed without a manager", s.killed},
 		{"daemon restart and upgrade", s.upgrade},
 		{"changed port", s.changedPort},

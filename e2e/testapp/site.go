@@ -34,6 +34,10 @@ func site(ctx context.Context) error {
 			}
 		case os.Getenv("BROKEN") != "":
 			w.WriteHeader(http.StatusInternalServerError)
+		case r.URL.Path == "/fail":
+			fmt.Println("request", r.Header.Get("X-Request-Id"), "failed: out of stock")
+			time.Sleep(100 * time.Millisecond) // so that the line is logged before the router's
+			w.WriteHeader(http.StatusConflict)
 		case r.URL.Path == "/page": // long enough to be compressed
 			w.Header().Set("X-Powered-By", "testapp")
 			w.Header().Set("Content-Type", "text/plain")

@@ -63,6 +63,7 @@ func (a *API) statusEndpoints() []Endpoint {
 				{"limit", Integer, "End after this many lines."},
 				{"follow", Boolean, "Keep streaming new lines."},
 				{"https", Boolean, "Read the access logs of the HTTPS router instead, for services and stacks."},
+				{"withhttps", Boolean, "Add the access logs of the named services and stacks to the output of tasks."},
 				{"stdout", Boolean, "Only standard output."},
 				{"stderr", Boolean, "Only standard error."},
 				{"find", String, "Only lines that contain this text."},

@@ -50,7 +50,6 @@ func newRequest(r *http.Request) (request, error) {
 		query: &skepv1.LogQuery{Stdout: httpapi.Bool(r, "stdout"), Stderr: httpapi.Bool(r, "stderr"), Follow: httpapi.Bool(r, "follow")},
 	}
 	q := out.query
-	q.Https = httpapi.Bool(r, "https")
 	if !q.GetStdout() && !q.GetStderr() {
 		q.Stdout, q.Stderr = true, true
 	}
@@ -67,8 +66,7 @@ func newRequest(r *http.Request) (request, error) {
 	if q.Until, err = Moment(v, "until"); err != nil {
 		return out, err
 	}
-	isSearch := q.GetSince() != nil || q.GetUntil() != nil || q.GetPattern() != nil
-	q.Archived = isSearch && !q.GetHttps()
+	q.Archived = q.GetSince() != nil || q.GetUntil() != nil || q.GetPattern() != nil
 	var tail, around int
 	for _, n := range []struct {
 		name string
@@ -148,8 +146,12 @@ func (r *Reader) Serve(w http.ResponseWriter, req *http.Request) error {
 		return err
 	}
 	from, err := newSelection(seen, req.URL.Query())
-	if err == nil && asked.query.GetHttps() {
-		from, err = from.routed(seen)
+	switch {
+	case err != nil:
+	case httpapi.Bool(req, "https"):
+		from, err = from.onlyAccessLogs(seen)
+	case httpapi.Bool(req, "withhttps"):
+		from.AccessLogs = from.routedServices(seen)
 	}
 	if err != nil {
 		return err
@@ -221,7 +223,7 @@ func (a *answer) take(p Part) error {
 	a.count += len(lines)
 	var out []client.LogLine
 	for _, l := range lines {
-		if a.query.GetHttps() {
+		if isAccessLine(l) {
 			out = append(out, a.names.accessLine(l))
 		} else {
 			out = append(out, a.names.line(l))

@@ -48,6 +48,8 @@ func New(manager cluster.Manager) *Reader { return &Reader{manager} }
 // Selection identifies the services, tasks and nodes whose logs are read.
 type Selection struct {
 	Services, Tasks, Nodes []string // ids
+	// AccessLogs are the IDs of the services whose access logs are read.
+	AccessLogs []string
 }
 
 // Part is some of what a Reader reads.
@@ -76,7 +78,7 @@ func (r *Reader) Read(ctx context.Context, from Selection, query *skepv1.LogQuer
 	defer stop()
 	one := &reading{
 		Reader: r, selection: from, query: query, cursor: cursor, merger: logflow.NewMerger(hold), emit: emit,
-		asked: map[string]bool{}, stop: stop,
+		asked: map[nodeSource]bool{}, notes: map[string]string{}, stop: stop,
 	}
 	one.merger.Add(one.nodes)
 	err = one.merger.Run(work, func(m *skepv1.LogLines) error {
@@ -104,21 +106,34 @@ type reading struct {
 	query     *skepv1.LogQuery
 	cursor    *replica.Cursor
 	merger    *logflow.Merger
-	asked     map[string]bool // nodes, by id
-	stop      func()          // ends all sources
+	asked     map[nodeSource]bool
+	stop      func() // ends all sources
 	gaps      gaps
 
 	passing sync.Mutex // held while emit runs
 	emit    func(Part) error
+	notes   map[string]string // the last of each node, which may have two sources
+}
+
+// nodeSource identifies the logs of a node's tasks, or those of its router.
+type nodeSource struct {
+	nodeID string
+	router bool
 }
 
 func (r *reading) pass(p Part) error {
 	r.passing.Lock()
 	defer r.passing.Unlock()
+	if p.Note != "" {
+		if r.notes[p.NodeID] == p.Note {
+			return nil
+		}
+		r.notes[p.NodeID] = p.Note
+	}
 	return r.emit(p)
 }
 
-// nodes adds a source for each node that has tasks of the selection; with follow also for those that get some.
+// nodes adds a source for each node that has logs of the selection; with follow also for those that get some.
 func (r *reading) nodes(ctx context.Context, send logflow.SendFunc) error {
 	for first := true; ; first = false {
 		s, err := scope.View(ctx, r.cursor.Snapshot())
@@ -126,16 +141,15 @@ func (r *reading) nodes(ctx context.Context, send logflow.SendFunc) error {
 			return err
 		}
 		ids := r.selection.nodes(s)
-		if r.query.GetHttps() {
-			ids = routingNodes(s.Whole())
-		}
 		if first && r.query.GetArchived() && len(r.selection.Services) > 0 {
 			ids = append(ids, r.archivingNodes(s.Whole(), ids)...)
 		}
 		for _, id := range ids {
-			if !r.asked[id] && s.Whole().Node(id) != nil {
-				r.asked[id] = true
-				r.merger.Add(r.node(id, s))
+			r.add(nodeSource{nodeID: id}, s)
+		}
+		if len(r.selection.AccessLogs) > 0 {
+			for _, id := range routingNodes(s.Whole()) {
+				r.add(nodeSource{nodeID: id, router: true}, s)
 			}
 		}
 		if !r.query.GetFollow() {
@@ -146,13 +160,27 @@ func (r *reading) nodes(ctx context.Context, send logflow.SendFunc) error {
 				return err
 			}
 		}
-		if len(r.selection.Services)+len(r.selection.Nodes) == 0 && r.selection.ended(s) {
+		onlyTasks := len(r.selection.Services)+len(r.selection.Nodes)+len(r.selection.AccessLogs) == 0
+		if onlyTasks && r.selection.ended(s) {
 			time.AfterFunc(retryTimeout, r.stop) // the nodes end by themselves, unless one has forgotten its task
 			return nil
 		}
 		if _, _, err := r.cursor.Next(ctx); err != nil {
 			return err
 		}
+	}
+}
+
+// add starts to read a source, unless that has begun or its node is gone.
+func (r *reading) add(source nodeSource, seen *store.Snapshot) {
+	if r.asked[source] || seen.Whole().Node(source.nodeID) == nil {
+		return
+	}
+	r.asked[source] = true
+	if source.router {
+		r.merger.Add(r.node(source.nodeID, seen, r.accessQuery()))
+	} else {
+		r.merger.Add(r.node(source.nodeID, seen, r.queryFor(source.nodeID, seen)))
 	}
 }
 
@@ -225,10 +253,10 @@ type nodeLog struct {
 }
 
 // node returns the source of one node's lines.
-func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
+func (r *reading) node(id string, seen *store.Snapshot, query *skepv1.LogQuery) logflow.Source {
 	return func(ctx context.Context, send logflow.SendFunc) error {
 		n := &nodeLog{
-			reading: r, id: id, name: cmp.Or(seen.Node(id).GetDescription().GetHostname(), id), query: r.queryFor(id, seen), send: send,
+			reading: r, id: id, name: cmp.Or(seen.Node(id).GetDescription().GetHostname(), id), query: query, send: send,
 			places: map[string]*skepv1.LogPlace{}, lastSeen: time.Now(), moved: time.Now(),
 		}
 		retry := backoff.New(backoff.Policy{First: pause, Max: pauseLimit})
@@ -238,7 +266,7 @@ func (r *reading) node(id string, seen *store.Snapshot) logflow.Source {
 			switch {
 			case err == nil || ctx.Err() != nil:
 				return ctx.Err()
-			case model.KindOf(err) == model.Unimplemented && !r.query.GetHttps() && !n.live && len(n.places) == 0:
+			case model.KindOf(err) == model.Unimplemented && !query.GetHttps() && !n.live && len(n.places) == 0:
 				return n.older(ctx, seen)
 			case model.KindOf(err) == model.Invalid:
 				return err

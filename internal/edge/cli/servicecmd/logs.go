@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 // logsFlags are the flags of the logs command.
 type logsFlags struct {
 	follow, timestamps, raw, stdout, stderr, fixed, ignoreCase, https bool
-	tail, since, until, grep                                          string
+	tail, since, until, grep, request                                 string
 	around                                                            int
 }
 
@@ -39,15 +40,23 @@ reports it and continues with the others; the exit code is then 1, unless it is 
 Following continues across a leader change.
 
 With --https, print the requests that the HTTPS routers of all nodes handled for a service or a stack: the
-client, method, host and path, protocol, status, size of the response, duration, task and, after a failure,
-its reason. Each node keeps up to 10 MiB for each service, and --tail applies to each of these logs.`,
+client, method, host and path, protocol, status, size of the response, duration, task, request ID and,
+after a failure, its reason. Each node keeps up to 10 MiB for each service, and --tail applies to each of
+these logs.
+
+With --request, print the lines that contain a request ID, from both the access logs and the tasks of a
+service or a stack. The router sends that ID to the task and to the client in the header X-Request-Id.`,
 		Example: `  skep logs shop_web
   skep logs -f --tail 20 --since 10m shop_web
   skep logs --grep 'status=5\d\d' -C 3 shop
   skep logs --grep timeout -i --since 1h w1
-  skep logs --https -f shop_web`,
+  skep logs --https -f shop_web
+  skep logs --request 3f9c1b7e5a2d48c6b0e1f4a7d8c92b35 shop`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if c.Flags().Changed("request") && o.request == "" { // as from an unset variable; it would select all lines
+				return errors.New("--request needs the value of the header X-Request-Id")
+			}
 			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
@@ -67,10 +76,11 @@ its reason. Each node keeps up to 10 MiB for each service, and --tail applies to
 	f.StringVar(&o.grep, "grep", "", "print only lines that match this regular expression (RE2)")
 	f.BoolVarP(&o.fixed, "fixed-strings", "F", false, "treat the --grep pattern as a literal string, not a regular expression")
 	f.BoolVarP(&o.ignoreCase, "ignore-case", "i", false, "make --grep case-insensitive")
-	f.IntVarP(&o.around, "context", "C", 0, "number of lines of the same task to print around each line that --grep finds")
+	f.IntVarP(&o.around, "context", "C", 0, "number of lines of the same task to print around each line that --grep or --request finds")
 	f.BoolVar(&o.stdout, "stdout", false, "print only what went to standard output")
 	f.BoolVar(&o.stderr, "stderr", false, "print only what went to standard error")
 	f.BoolVar(&o.https, "https", false, "print the access log of the HTTPS router instead of the output of tasks")
+	f.StringVar(&o.request, "request", "", "print only the lines of the access log and of tasks that contain this request `ID`")
 	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "print the time of each line")
 	f.BoolVar(&o.raw, "raw", false, "print the lines without the name of the task")
 	return c
@@ -78,15 +88,19 @@ its reason. Each node keeps up to 10 MiB for each service, and --tail applies to
 
 // query converts the flags to the options of a request.
 func (o *logsFlags) query(given []string, now time.Time) (q skepclient.LogsOptions, err error) {
-	if o.grep == "" && (o.fixed || o.ignoreCase || o.around != 0) {
+	if o.request != "" && o.grep != "" {
+		return q, errors.New("--request searches for the ID: omit --grep")
+	}
+	find := cmp.Or(o.grep, o.request)
+	if find == "" && (o.fixed || o.ignoreCase || o.around != 0) {
 		return q, errors.New("--fixed-strings, --ignore-case and --context apply to --grep: add --grep TEXT")
 	}
 	if o.https && (o.stdout || o.stderr) {
 		return q, errors.New("--stdout and --stderr apply to the output of tasks: omit them with --https")
 	}
 	q = skepclient.LogsOptions{
-		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr, HTTPS: o.https,
-		Find: o.grep, Regexp: o.grep != "" && !o.fixed, IgnoreCase: o.ignoreCase, Context: o.around,
+		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr, HTTPS: o.https, WithHTTPS: o.request != "",
+		Find: find, Regexp: o.grep != "" && !o.fixed, IgnoreCase: o.ignoreCase, Context: o.around,
 	}
 	if q.Since, err = cmdutil.ParseTimestamp("--since", o.since, now); err != nil {
 		return q, err
@@ -142,7 +156,7 @@ func formatLine(l skepclient.LogLine, asJSON bool, o *logsFlags) []byte {
 	origin := l.Task + "@" + l.Node
 	if asJSON {
 		out := map[string]any{"time": l.Time, "task": origin, "stream": l.Stream, "line": l.Line}
-		if request, ok := logs.ParseAccess(l.Line); ok && o.https {
+		if request, ok := logs.ParseAccess(l.Line); ok && l.Stream == skepclient.AccessStream {
 			out["request"] = request
 		}
 		if l.Context {
