@@ -27,6 +27,10 @@ services:
     stop_signal: SIGKILL
     configs: [{source: greeting, target: /greeting}]
     deploy: {placement: {constraints: [node.role==worker]}, update_config: {monitor: 1s}}
+  agent:
+    image: IMAGE
+    volumes: ["/etc:/host:ro"]
+    deploy: {update_config: {monitor: 1s}}
 configs:
   greeting: {content: hello}
 `
@@ -80,6 +84,8 @@ func TestExecImage(t *testing.T) {
 		"uid=1000 gid=1000", "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2", "/tmp/a: Read-only", "root/a: Read-only")
 	want(shop, debug("missing"), 127, "not found")
 	want(blog, debug("ps"), 1, "no service or task shop_web")
+	want(shop, []string{"exec", "--image", "busybox", "shop_agent", "ps"}, 1, "admin")
+	want(shop, []string{"exec", "--image", "busybox@sha256:" + strings.Repeat("0", 64), "shop_web", "ps"}, 1, "busybox")
 	p.Must(t, "piped", "exec -i --image busybox shop_web tr a-z A-Z", "PIPED")
 	p.Must(t, strings.Repeat("x", 8<<20), "exec -i --image busybox shop_web wc -c", "8388608")
 	session := "stty cols 101 rows 33; " + harness.SkepBinary(t) + " -H unix://" + s.Node(t, "m1").Socket +
@@ -121,6 +127,8 @@ func TestExecImage(t *testing.T) {
 	key, _, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(key)
 	p.Write(t, "key.pub", string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	p.Must(t, "", "policy set no-root")
+	want(shop, []string{"exec", "--user", "0", "--image", "busybox", "shop_web", "id"}, 1, "no-root")
 	p.Must(t, "", "trust add docker.io/library/busybox --key key.pub")
 	want(shop, debug("ps"), 1, "sign")
 	p.Must(t, "", "policy set allowed-registries skep.example")

@@ -63,5 +63,10 @@ func (a *API) annotateElsewhere(route httpapi.Route) func(*http.Request) {
 			authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
 		}
 		route.Annotate(r)
+		// A name may mean another container among those that the caller sees, or none.
+		if view := authz.ViewOf(r.Context()); view != nil && r.PathValue("name") != "" {
+			t, _ := findContainer(view.State, r.PathValue("name"), true)
+			authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
+		}
 	}
 }

@@ -122,6 +122,12 @@ func (a *API) admitDebugImage(ctx context.Context, t *api.Task, order *local.Deb
 	spec := &api.ServiceSpec{
 		Annotations: &api.Annotations{Name: service}, Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}},
 	}
+	// The swarm forgets whose image a digest is some minutes after its last use, while nodes still have their copies.
+	if authz.ViewOf(ctx) != nil && strings.Contains(order.Image, "@") {
+		if _, err := a.images.Find(ctx, order.Image, imageresolve.Request{}); err != nil {
+			return err
+		}
+	}
 	ctx, prepared, err := a.images.Prepare(ctx, nil, spec, imageresolve.Request{})
 	if err != nil {
 		return err

@@ -55,3 +55,15 @@ func (e *Engine) accountsOf(ctx context.Context, s *saved, rootfs []rootMount) (
 	}
 	return e.rootMounts(ctx, target)
 }
+
+// withDebugContainers returns the IDs of some containers and of the debug containers that run beside them, which can write
+// to their files.
+func (e *Engine) withDebugContainers(ids []string) []string {
+	all := slices.Clone(ids)
+	for _, c := range e.all() {
+		if s := e.view(c); s.Status == container.StateRunning && slices.Contains(ids, s.Beside) {
+			all = append(all, s.ID)
+		}
+	}
+	return all
+}

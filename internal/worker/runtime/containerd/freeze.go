@@ -56,6 +56,7 @@ func (e *Engine) freezer(id string) (file, frozen, thawed string) {
 
 // Freeze implements runtime.Freezer.
 func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) (since time.Time, thaw func() error, _ error) {
+	ids = e.withDebugContainers(ids)
 	var blocked []*record
 	unblock := func() {
 		for _, c := range blocked {

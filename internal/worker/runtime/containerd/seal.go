@@ -66,13 +66,13 @@ func (s *saved) ofTask() bool {
 }
 
 // onDisk returns a record as it is written to disk. As soon as there is a key, those of tasks' containers
-// are sealed.
+// and of their debug containers are sealed.
 func (e *Engine) onDisk(s saved) (saved, error) {
 	if s.locked {
 		_ = s.hide() // drop the placeholders; Sealed holds the real values
 		return s, nil
 	}
-	if !s.ofTask() {
+	if !s.ofTask() && s.Beside == "" {
 		return s, nil
 	}
 	keys, err := e.sealKeys()
