@@ -38,7 +38,7 @@ func (c *Client) errorOf(resp *http.Response, r request) error {
 	switch err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&body); {
 	case err == nil && body.Message != "" && body.Message != "page not found":
 		e.Message = rpcPrefix.ReplaceAllString(body.Message, "")
-	case resp.StatusCode == http.StatusNotFound && c.prefixOf(r) == VersionedPrefix:
+	case resp.StatusCode == http.StatusNotFound && c.prefixOf(r) == VersionedPrefix && r.method != http.MethodGet:
 		e.Message = fmt.Sprintf("the daemon at %s is older than this client, or is not Skep, so the client refuses to change anything there: "+
 			"run `skep nodes upgrade`, or use the client of the daemon's version", c.host)
 		e.notSupported = true

@@ -37,7 +37,9 @@ func WorksDuringUpgrade(method, endpoint string) bool {
 
 // prefixOf returns what precedes the path of a request.
 func (c *Client) prefixOf(r request) string {
-	if c.checksVersion && !WorksDuringUpgrade(r.method, r.path) {
+	// An older daemon would ignore these parameters, and its response would look like the right one.
+	hasNewParameter := r.query.Has("withhttps") || r.path == "/changes" && (r.query.Has("since") || r.query.Has("stack"))
+	if c.checksVersion && (hasNewParameter || !WorksDuringUpgrade(r.method, r.path)) {
 		return VersionedPrefix
 	}
 	return prefix
