@@ -108,6 +108,11 @@ func (m *merger) checkFound() error {
 			return nil
 		}
 	}
+	for name := range m.current {
+		if stackname.Contains(m.service, name) {
+			return model.Errorf(model.NotFound, "service %s not found: for the stack, use --stack %[1]s", m.service)
+		}
+	}
 	if m.service != "" {
 		return model.Errorf(model.NotFound, "service %s not found", m.service)
 	}

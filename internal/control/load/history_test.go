@@ -136,7 +136,8 @@ func TestHistory(t *testing.T) {
 func TestHistoryEvents(t *testing.T) {
 	t.Parallel()
 	event := func(text, kind, service, node string, ago time.Duration) *skepv1.Event {
-		return &skepv1.Event{Text: text, Type: kind, Service: service, Node: node, Level: "info", Time: timestamppb.New(time.Now().Add(-ago))}
+		at := timestamppb.New(time.Now().Add(-ago))
+		return &skepv1.Event{Text: text, Type: kind, Service: service, Node: node, Level: "info", Time: at, Count: 1}
 	}
 	swarm := replica.NewMemory(newSwarm(t))
 	_, err := swarm.Update(t.Context(), func(tx *store.Tx) error {
@@ -145,6 +146,7 @@ func TestHistoryEvents(t *testing.T) {
 			event("shop", "service-updated", "shop_web", "", time.Minute),
 			event("blog", "service-updated", "blog_web", "", time.Minute),
 			event("backup", "backup-completed", "shop_web", "", time.Minute),
+			event("crash", "task-failed", "shop_web", "host-n1", 9*time.Minute),
 			event("crash", "task-failed", "shop_web", "host-n1", time.Minute),
 			event("down", "node-down", "", "host-n2", time.Minute),
 		})
@@ -169,5 +171,6 @@ func TestHistoryEvents(t *testing.T) {
 	want(anna, load.HistoryQuery{}, "shop crash down")
 	want(t.Context(), load.HistoryQuery{Service: "blog_web"}, "blog down")
 	want(t.Context(), load.HistoryQuery{Node: "n2"}, "shop down")
+	want(t.Context(), load.HistoryQuery{Until: time.Now().Add(-time.Minute * 5)}, "crash")
 	want(t.Context(), load.HistoryQuery{Until: time.Now().Add(-time.Minute * 30)}, "")
 }

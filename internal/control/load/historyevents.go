@@ -2,6 +2,7 @@ package load
 
 import (
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/status/timeline"
@@ -41,7 +42,9 @@ func (m *merger) events(ofOneNode bool) []*skepv1.Event {
 	}
 	end := usagehistory.StepTime(h, int(h.GetSteps()))
 	events := slices.DeleteFunc(timeline.List(m.state, timeline.Query{Since: h.GetStart().AsTime()}), func(e *skepv1.Event) bool {
-		return !explainsUsage(e) || !isSelected(e) || !e.GetTime().AsTime().Before(end)
+		// A repeated event has only the time of its last occurrence.
+		mayHaveBegun := e.GetTime().AsTime().Add(-time.Duration(max(e.GetCount(), 1)-1) * timeline.RepeatWindow)
+		return !explainsUsage(e) || !isSelected(e) || !mayHaveBegun.Before(end)
 	})
 	slices.Reverse(events)
 	return events

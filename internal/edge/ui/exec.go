@@ -32,6 +32,9 @@ const (
 	execBytes = 256 << 10
 )
 
+// noProgram is the exit code of a command that does not exist.
+const noProgram = 127
+
 // planExec runs a command in a task of a service, without input, and shows its output.
 func planExec(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	s, p, err := c.serviceOf(ctx, form, "Run a command in")
@@ -113,6 +116,8 @@ func (c *caller) exec(ctx context.Context, container string, args []string) (str
 		end = "the command has not ended within a minute, and may still run: use skep exec"
 	case err != nil || inspectErr != nil || state.Running:
 		end = fmt.Sprint("the output is incomplete: ", cmp.Or(err, inspectErr, errors.New("the connection was lost")))
+	case state.ExitCode == noProgram:
+		end = "exit code 127, which means that a program is missing: skep exec --image busybox runs those of another image"
 	default:
 		end = fmt.Sprint("exit code ", state.ExitCode)
 	}

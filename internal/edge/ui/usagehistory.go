@@ -155,7 +155,9 @@ func routePage(v *view) []section {
 			groups = append(groups, chartGroup{Charts: routeCharts(p.Value, r), Marks: marksOf(p.Value, service, p.highestReplica())})
 		}
 	}
-	return []section{head.section(), p.card("Requests", groups...), v.recentEvents(timeline.Query{Service: service})}
+	charts := p.card("Requests", groups...)
+	charts.More = link("Failed requests", address("logs", "name", service, "failed", "1"))
+	return []section{head.section(), charts, v.recentEvents(timeline.Query{Service: service})}
 }
 
 // routeNamed returns the route of a service with a host and path, or nil.

@@ -168,7 +168,9 @@ func (k *Keeper) count(t *subject, now counters, step int64, last moment, fresh 
 		s.received, s.sent = rate(before.received, now.received, 1), rate(before.sent, now.sent, 1)
 		steps = max(int64((took+Every/2)/Every), 1)
 	}
-	k.week.AddSample(subjectOf(t.RunningContainer), s.forWeek())
+	if isLocked := t.ID != "" && t.Name == t.ID; !isLocked { // until the node has its keys, nobody knows whose container it is
+		k.week.AddSample(subjectOf(t.RunningContainer), s.forWeek())
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	t.history.add(step, steps, s)

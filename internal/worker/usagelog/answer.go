@@ -27,7 +27,6 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 		return nil, err
 	}
 	s := newSummary(q, usagehistory.Minute(time.Now()))
-	s.add(current, nil)
 	for _, f := range slices.Backward(files) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -40,7 +39,10 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 		for record := range decodeRecords(data[:min(int64(len(data)), f.size)]) {
 			subjects = s.add(record, subjects)
 		}
+		s.add(current, nil) // after the newest file, which may have a part of the same minute
+		current = nil
 	}
+	s.add(current, nil)
 	return s.answer, nil
 }
 
@@ -60,6 +62,7 @@ type summary struct {
 	start, end int64 // minutes on this node's clock
 	subjects   map[Subject]*totals
 	answer     *skepv1.UsageHistoryAnswer
+	minute     int64 // of the record that is being added
 	// ofServices and standalone count the subjects.
 	ofServices, standalone int
 }
@@ -71,6 +74,9 @@ type totals struct {
 	route   *skepv1.UsageHistoryAnswer_Route
 	// cpuMinutes counts the minutes in each step's average.
 	cpuMinutes []float32
+	// minuteRequests is the sum of the rows of a minute so far. Those of one minute are read one after the other.
+	minute         int64
+	minuteRequests float64
 }
 
 func newSummary(q *skepv1.UsageHistoryQuery, now int64) *summary {
@@ -95,6 +101,7 @@ func (s *summary) add(record *skepv1.UsageMinute, subjects []*totals) []*totals 
 	if record.GetMinute() < s.start || record.GetMinute() >= s.end {
 		return subjects
 	}
+	s.minute = record.GetMinute()
 	step := int((record.GetMinute() - s.start) / int64(s.query.GetStepMinutes()))
 	addRows := func(rows []uint64, columns int, add func(*totals, int, []uint64)) {
 		for row := range slices.Chunk(rows, columns) {
@@ -186,6 +193,10 @@ func (s *summary) addRequests(t *totals, step int, row []uint64) {
 	series, count := t.route.GetSeries(), float64(latencies.Total())
 	series.Requests[step] += count
 	series.Errors[step] += float64(row[routeErrors])
-	series.PeakRequestsPerMinute[step] = max(series.GetPeakRequestsPerMinute()[step], count)
+	if t.minute != s.minute {
+		t.minute, t.minuteRequests = s.minute, 0
+	}
+	t.minuteRequests += count
+	series.PeakRequestsPerMinute[step] = max(series.GetPeakRequestsPerMinute()[step], t.minuteRequests)
 	series.SlowestSeconds[step] = max(series.GetSlowestSeconds()[step], float32(row[routeSlowestMicroseconds])/1e6)
 }

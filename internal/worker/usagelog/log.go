@@ -1,7 +1,7 @@
 // Package usagelog keeps a week of a node's usage history on its disk: the peaks of each minute for the node and each
 // replica, and the requests to each route.
 //
-// Only the current minute is in memory. Run appends it to a file of the current hour when it ends, without syncing. Errors
+// Only the current minute is in memory. Run appends it to a file of the current hour, without syncing. Errors
 // of the disk lose history and nothing else. docs/format/files.md describes the files.
 package usagelog
 
@@ -15,6 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/status/usagehistory"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
+
+// incidentDelay is how soon a start, a kill or a failed request is written. It divides a minute.
+const incidentDelay = 10 * time.Second
 
 // Subject says whose figures these are, as skepv1.UsageSubject does. The zero value is the node.
 type Subject struct{ Service, Stack, Name string }
@@ -86,12 +89,13 @@ func (l *Log) AddRequests(service, route string, r Requests) {
 	l.current.routes[of] = sum
 }
 
-// Run writes each minute when it ends, and the last one when ctx ends.
+// Run writes each minute when it ends, and the last one when ctx ends. It writes incidents sooner, because the daemon or
+// its host may be the next to fail.
 func (l *Log) Run(ctx context.Context) error {
 	for running := true; running; {
 		now := time.Now()
-		running = backoff.Sleep(ctx, now.Truncate(time.Minute).Add(time.Minute).Sub(now)) == nil
-		l.endMinute(time.Now())
+		running = backoff.Sleep(ctx, now.Truncate(incidentDelay).Add(incidentDelay).Sub(now)) == nil
+		l.flush(time.Now(), !running)
 	}
 	l.disk.Lock()
 	defer l.disk.Unlock()
@@ -99,16 +103,23 @@ func (l *Log) Run(ctx context.Context) error {
 	return nil
 }
 
-// endMinute writes the current minute, and begins that of now.
-func (l *Log) endMinute(now time.Time) {
+// flush writes the current minute if it has ended or all is set, and otherwise only its incidents.
+func (l *Log) flush(now time.Time, all bool) {
 	l.disk.Lock()
 	defer l.disk.Unlock()
 	l.mu.Lock()
-	ended := l.current
-	l.current = newMinute(usagehistory.Minute(now))
+	due := l.current
+	if all || due.number != usagehistory.Minute(now) {
+		l.current = newMinute(usagehistory.Minute(now))
+	} else {
+		due = due.takeIncidents()
+	}
 	l.mu.Unlock()
+	if len(due.usage)+len(due.routes) == 0 {
+		return
+	}
 
-	err := l.write(ended)
+	err := l.write(due)
 	if err != nil && !l.failing {
 		l.log.Warn("cannot write the usage history", slog.Any("error", err))
 	}

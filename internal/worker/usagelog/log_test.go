@@ -103,10 +103,35 @@ func TestPeaksSurviveAWeekAndARestart(t *testing.T) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 
-		time.Sleep(24 * time.Hour)
+		for range 8 * 24 {
+			fill(l, 1)
+			time.Sleep(59 * time.Minute)
+		}
 		files, err := storedFiles(dir)
 		if most := keptHours + 1; err != nil || len(files) != most {
-			t.Errorf("%d files after eight days, want %d: %v", len(files), most, err)
+			t.Errorf("%d files after eight more days, want %d: %v", len(files), most, err)
+		}
+	})
+}
+
+func TestIncidentSurvivesACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l, stop := run(t, dir)
+		defer stop()
+		for range 3 {
+			l.AddMemoryKill(web)
+			l.AddRequests("shop_web", "shop.test", Requests{Errors: 1, Latencies: [...]uint64{5, 11: 0}})
+			time.Sleep(incidentDelay)
+			synctest.Wait()
+		}
+		l.AddRequests("shop_web", "shop.test", Requests{Latencies: [...]uint64{1, 11: 0}})
+		for log, want := range map[*Log]string{l: "[3] [3] [16]", New(dir, nil): "[3] [3] [15]"} {
+			answer := last(t, log, time.Second)
+			u, r := answer.GetUsage()[0].GetSeries(), answer.GetRoutes()[0].GetSeries()
+			if got := fmt.Sprint(u.GetMemoryKills(), r.GetErrors(), r.GetPeakRequestsPerMinute()); got != want {
+				t.Errorf("kills, errors and requests: %s, want %s", got, want)
+			}
 		}
 	})
 }
@@ -255,7 +280,7 @@ func busyMinute(l *Log) {
 func BenchmarkWeek(b *testing.B) {
 	l := New(b.TempDir(), slog.Default())
 	for at := time.Now().Add(-usagehistory.Retention); at.Before(time.Now()); at = at.Add(time.Minute) {
-		l.endMinute(at)
+		l.flush(at, true)
 		busyMinute(l)
 	}
 	for b.Loop() {
@@ -282,7 +307,7 @@ func BenchmarkMinute(b *testing.B) {
 	before := heap()
 	l := New(b.TempDir(), slog.Default())
 	for b.Loop() {
-		l.endMinute(time.Now())
+		l.flush(time.Now(), true)
 		for range 6 {
 			busyMinute(l)
 		}

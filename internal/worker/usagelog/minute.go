@@ -49,6 +49,24 @@ func (m *minute) usageOf(s Subject) *usage {
 	return u
 }
 
+// takeIncidents moves the subjects that have had a start, a kill or a failed request to another minute with the same number.
+func (m *minute) takeIncidents() *minute {
+	taken := newMinute(m.number)
+	for s, u := range m.usage {
+		if u.starts+u.memoryKills > 0 {
+			taken.usage[s] = u
+			delete(m.usage, s)
+		}
+	}
+	for s, requests := range m.routes {
+		if requests.Errors > 0 {
+			taken.routes[s] = requests
+			delete(m.routes, s)
+		}
+	}
+	return taken
+}
+
 func (u *usage) add(s Sample) {
 	u.peak.MilliCPUs = max(u.peak.MilliCPUs, s.MilliCPUs)
 	u.peak.MemoryPages = max(u.peak.MemoryPages, s.MemoryPages)

@@ -30,6 +30,8 @@ func Period(since, until, now time.Time) (*skepv1.UsageHistoryQuery, error) {
 		until = now
 	}
 	switch {
+	case since.After(now):
+		return nil, model.Errorf(model.Invalid, "the period begins in the future: give an earlier time for since")
 	case since.After(until):
 		return nil, model.Errorf(model.Invalid, "the period begins after its end: give an earlier time for since")
 	case until.Before(oldest):

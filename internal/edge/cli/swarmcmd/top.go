@@ -63,7 +63,7 @@ no statistics.`,
   skep top shop_web
   skep top --node w1 --sort memory
   skep top --since 12h
-  skep top shop_web --since 2030-01-08T02:00:00 --until 2030-01-08T04:00:00
+  skep top shop_web --since 8h --until 6h
   skep --json top --stack shop`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {

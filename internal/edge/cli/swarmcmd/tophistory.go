@@ -72,6 +72,9 @@ func printHistory(a *cmdutil.App, h *skepv1.UsageHistory) error {
 	}
 	for _, r := range h.GetReplicas() {
 		counts := []string{countOf(r.GetStarts()), countOf(r.GetMemoryKills())}
+		if r.GetError() != "" { // they are only those of the nodes that have answered
+			counts = []string{counts[0] + "?", counts[1] + "?"}
+		}
 		replicas = append(replicas, slices.Concat([]string{r.GetName(), strings.Join(r.GetNodes(), ",")}, usageCells(h, r), counts))
 	}
 	for _, r := range h.GetRoutes() {

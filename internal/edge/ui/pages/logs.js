@@ -211,5 +211,10 @@
     stop.abort();
     follow();
   }, 2000);
+  const { https, regexp, find } = form()?.elements ?? {};
+  if (params.has('failed') && https) {
+    [https.checked, regexp.checked, find.value] = [true, true, String.raw` 5\d\d \d+B `];
+    chosen = [...form().elements].map((f) => [f.value, f.checked]);
+  }
   begin();
 })();
