@@ -36,6 +36,7 @@ var scenarios = []func(*testing.T, *servers) scenario{
 	networkScenario,
 	unstartableScenario,
 	historyScenario,
+	execScenario,
 }
 
 // TestUpgrade upgrades three managers and two workers of the previous release with `skep nodes upgrade`, under

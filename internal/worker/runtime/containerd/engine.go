@@ -225,7 +225,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		connected: map[string]bool{}, boot: boot{done: make(chan struct{}), settled: make(chan struct{})},
 	}
 	e.Configure(cfg.Settings)
-	e.execs = execs.New(execs.Config{FIFODir: e.stateDir(execDir), Background: e.background, Log: cfg.Log})
+	e.execs = execs.New(execs.Config{FIFODir: e.stateDir(execDir), SharePipes: cfg.Address == "", Background: e.background, Log: cfg.Log})
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.Close())

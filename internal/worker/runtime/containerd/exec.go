@@ -91,7 +91,7 @@ func (t execTarget) Prepare(ctx context.Context, req *container.ExecCreateReques
 	if err != nil {
 		return execs.Launch{}, err
 	}
-	return execs.Launch{Task: task, Service: e.client.TaskService(), Spec: spec, OOMScore: s.Host.OomScoreAdj}, nil
+	return execs.Launch{Task: task, Service: e.client.TaskService(), Spec: spec, OOMScore: s.Host.OomScoreAdj, UserNS: s.UserNS}, nil
 }
 
 // task returns containerd's handle of the run whose main process is pid. Loading it takes two calls, so it is kept for

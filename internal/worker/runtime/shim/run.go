@@ -39,11 +39,11 @@ func Run(ctx context.Context) {
 			if err != nil {
 				return nil, err
 			}
-			runc.Monitor = starter{ProcessMonitor: runc.Monitor, programs: new(sealed)}
+			tasks := NewTasks(ic.Context, inner)
+			runc.Monitor = starter{ProcessMonitor: runc.Monitor, programs: new(sealed), pipes: &tasks.pipes}
 			go reap(ic.Context)
 			runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), runtime.NumCPU())) // containerd asks for four on any machine
 			memory.Pace(ic.Context)                                          // containerd's part of the shim gives memory back twice a minute
-			tasks := NewTasks(ic.Context, inner)
 			return &both{tasks: tasks, sandbox: newSandbox(tasks, stop)}, nil
 		},
 	})

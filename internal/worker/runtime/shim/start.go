@@ -18,6 +18,7 @@ type starter struct {
 	runc.ProcessMonitor
 
 	programs *sealed
+	pipes    *execPipes
 }
 
 // Start implements [runc.ProcessMonitor].
@@ -32,6 +33,7 @@ func (s starter) StartLocked(cmd *exec.Cmd) (chan runc.Exit, error) {
 
 func (s starter) unlessDone(cmd *exec.Cmd, run func(*exec.Cmd) (chan runc.Exit, error)) (chan runc.Exit, error) {
 	if !runInProcess(cmd.Args) {
+		s.pipes.connect(cmd)
 		s.programs.use(cmd)
 		enterFor(cmd)
 		return run(cmd)

@@ -59,7 +59,8 @@ func TestStartWithoutProgram(t *testing.T) {
 				defer unix.Close(first)
 			}
 			c := &counter{}
-			s, cmd := starter{ProcessMonitor: c, programs: new(sealed)}, exec.CommandContext(t.Context(), "crun", "--root", root,
+			s, cmd := starter{ProcessMonitor: c, programs: new(sealed), pipes: new(execPipes)}, exec.CommandContext(t.Context(), "crun",
+				"--root", root,
 				"--log", "/l", test.subcommand, "a")
 			ended, err := s.StartLocked(cmd) // as containerd does, so that the program ends with the shim
 			if err != nil {

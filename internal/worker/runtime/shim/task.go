@@ -34,6 +34,7 @@ type Tasks struct {
 	ctx       context.Context //nolint:containedctx // the shim's life, for the exit watchers
 	grouped   atomic.Bool     // a sandbox: the shim stays when its last task goes
 	listening sync.Once
+	pipes     execPipes
 
 	mu      sync.Mutex
 	streams map[string]*stream // by task id
@@ -183,6 +184,7 @@ func (t *Tasks) drop(id string, timeout time.Duration) {
 	delete(t.streams, id)
 	delete(t.mains, id)
 	t.mu.Unlock()
+	t.pipes.release(id, "")
 	if s != nil {
 		s.finish(timeout)
 	}
@@ -191,6 +193,7 @@ func (t *Tasks) drop(id string, timeout time.Duration) {
 // Start starts a task's main process, whose exit is then recorded, or an exec's.
 func (t *Tasks) Start(ctx context.Context, r *taskapi.StartRequest) (*taskapi.StartResponse, error) {
 	resp, err := t.TTRPCTaskService.Start(ctx, r)
+	t.pipes.with(r.ExecID, func(ends *pipeEnds) { closeFiles(ends.given[:]) })
 	if err != nil || r.ExecID != "" {
 		return resp, err
 	}
@@ -214,7 +217,11 @@ func (t *Tasks) record(id string, pid int, path string) {
 // when that is done.
 func (t *Tasks) Delete(ctx context.Context, r *taskapi.DeleteRequest) (*taskapi.DeleteResponse, error) {
 	if r.ExecID != "" {
-		return t.TTRPCTaskService.Delete(ctx, r)
+		resp, err := t.TTRPCTaskService.Delete(ctx, r)
+		if err == nil {
+			t.pipes.release(r.ID, r.ExecID)
+		}
+		return resp, err
 	}
 	if err := t.awaitCreated(ctx, r.ID); err != nil {
 		return nil, err

@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/spool"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // retention is how long an exec that has ended can still be inspected.
@@ -54,12 +55,15 @@ type Launch struct {
 	Spec    *specs.Process
 	// OOMScore is the container's oom_score_adj.
 	OOMScore int
+	UserNS   userns.Mapping
 }
 
-// Config configures a Manager. All fields are required.
+// Config configures a Manager. All fields but SharePipes are required.
 type Config struct {
 	// FIFODir holds the pipes of the processes' streams.
 	FIFODir string
+	// SharePipes is set if the shims descend from this program, and so may open its pipes.
+	SharePipes bool
 	// Background runs work that outlives a call in a goroutine, whose context ends when the daemon shuts down.
 	Background func(func(ctx context.Context))
 	Log        *slog.Logger

@@ -36,7 +36,7 @@ func (m *Manager) Probe(ctx context.Context, c Container, argv []string, timeout
 	defer t.Stop()
 	select {
 	case st := <-run.exit:
-		m.reap(context.WithoutCancel(ctx), run)
+		m.reap(run)
 		code, _, err := st.Result()
 		return int(code), out.String(), err
 	case <-t.C:
@@ -50,7 +50,7 @@ func (m *Manager) Probe(ctx context.Context, c Container, argv []string, timeout
 		m.cfg.Background(func(life context.Context) { // the result does not wait for it
 			select {
 			case <-run.exit:
-				m.reap(life, run)
+				m.reap(run)
 			case <-life.Done():
 			}
 		})

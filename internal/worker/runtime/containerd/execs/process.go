@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/spool"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
 // running is an exec whose process has started.
@@ -63,7 +64,7 @@ func (m *Manager) launch(ctx context.Context, x *exec, stdio runtime.Stdio, atta
 		}}
 	}
 	defer close(ready) // a process that has not started would miss the EOF
-	process, err = l.Task.Exec(ctx, x.id, l.Spec, m.streams(x.req.Tty, input, stdio, attached))
+	process, err = l.Task.Exec(ctx, x.id, l.Spec, m.streams(x.req.Tty, input, stdio, attached, l.UserNS))
 	if err != nil {
 		return nil, docker.StartError(err)
 	}
@@ -75,6 +76,9 @@ func (m *Manager) launch(ctx context.Context, x *exec, stdio runtime.Stdio, atta
 		_, derr := process.Delete(context.WithoutCancel(ctx))
 		closeStreams(process)
 		return nil, errors.Join(docker.StartError(err), ignoreNotFound(derr))
+	}
+	if p, ok := process.IO().(*pipes); ok {
+		p.started()
 	}
 	// With crun an exec would inherit the score of the shim, which the kernel is to kill last.
 	if err := setOOMScore(int(process.Pid()), l.OOMScore); err != nil {
@@ -113,7 +117,7 @@ func (n *eofNotifier) WriteTo(w io.Writer) (int64, error) { return spool.Copy(w,
 
 // streams connects the streams of an exec. Unattached output is read and discarded, or the
 // process would block on it.
-func (m *Manager) streams(tty bool, input io.Reader, stdio runtime.Stdio, attached bool) cio.Creator {
+func (m *Manager) streams(tty bool, input io.Reader, stdio runtime.Stdio, attached bool, owner userns.Mapping) cio.Creator {
 	if !attached && !tty { // shims copy a terminal's output to a pipe only
 		return cio.LogURI(&url.URL{Scheme: "file", Path: "/dev/null"})
 	}
@@ -124,12 +128,19 @@ func (m *Manager) streams(tty bool, input io.Reader, stdio runtime.Stdio, attach
 	if stderr == nil {
 		stderr = io.Discard
 	}
-	stdout, stderr = draining{stdout}, draining{stderr}
-	opts := []cio.Opt{cio.WithStreams(input, stdout, stderr), cio.WithFIFODir(m.cfg.FIFODir)}
 	if tty {
-		opts = []cio.Opt{cio.WithStreams(input, stdout, nil), cio.WithTerminal, cio.WithFIFODir(m.cfg.FIFODir)}
+		return cio.NewCreator(cio.WithStreams(input, draining{stdout}, nil), cio.WithTerminal, cio.WithFIFODir(m.cfg.FIFODir))
 	}
-	return cio.NewCreator(opts...)
+	if !m.cfg.SharePipes {
+		return cio.NewCreator(cio.WithStreams(input, draining{stdout}, draining{stderr}), cio.WithFIFODir(m.cfg.FIFODir))
+	}
+	return func(string) (cio.IO, error) {
+		p, err := newPipes(m.cfg.FIFODir, input, stdout, stderr, owner)
+		if err != nil {
+			return nil, err
+		}
+		return p, nil
+	}
 }
 
 // draining takes the output of an exec, and discards the rest once the client has gone. The shim keeps the pipe open,
@@ -138,7 +149,7 @@ type draining struct{ io.Writer }
 
 // ReadFrom implements [io.ReaderFrom], which containerd's client uses.
 func (d draining) ReadFrom(r io.Reader) (int64, error) {
-	n, err := io.Copy(d.Writer, r)
+	n, err := spool.Copy(d.Writer, r)
 	if err != nil {
 		_, _ = io.Copy(io.Discard, r) // until the process ends
 	}
@@ -163,7 +174,7 @@ func (m *Manager) await(ctx context.Context, r *running, out *spool.Queue) error
 		m.cfg.Background(func(life context.Context) {
 			select {
 			case st := <-r.exit:
-				m.reap(life, r)
+				m.reap(r)
 				m.finish(r.x, int(st.ExitCode()))
 			case <-life.Done():
 			}
@@ -172,11 +183,11 @@ func (m *Manager) await(ctx context.Context, r *running, out *spool.Queue) error
 	}
 	defer m.finish(r.x, code)
 	if out == nil {
-		m.reap(context.WithoutCancel(ctx), r)
+		m.reap(r)
 		return nil
 	}
 	out.Exited()
-	cut := m.reap(context.WithoutCancel(ctx), r)
+	cut := m.reap(r)
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("send output of exec: %w", err)
 	}
@@ -186,9 +197,9 @@ func (m *Manager) await(ctx context.Context, r *running, out *spool.Queue) error
 	return nil
 }
 
-// reap waits for the output of an ended exec and deletes its process. The wait is short, so the writers of the
+// reap waits for the output of an ended exec and has its process deleted. The wait is short, so the writers of the
 // output must not block. It reports whether it has cut the output off.
-func (m *Manager) reap(ctx context.Context, r *running) (cut bool) {
+func (m *Manager) reap(r *running) (cut bool) {
 	drained := make(chan struct{})
 	go func() {
 		r.process.IO().Wait()
@@ -206,10 +217,10 @@ func (m *Manager) reap(ctx context.Context, r *running) (cut bool) {
 	}
 	select {
 	case <-drained:
-		remove(ctx)
+		m.cfg.Background(remove)
 		return false
 	case <-t.C:
-		// A child of the exec holds its output open. The shim waits another ten seconds for it; the caller must not.
+		// A child of the exec holds its output open. A shim that copies waits another ten seconds for it; the caller must not.
 		closeStreams(r.process)
 		<-drained
 		m.cfg.Background(remove)

@@ -99,9 +99,6 @@ func (s *stream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// ReadFrom implements [io.ReaderFrom], so that containerd's client copies output with Copy.
-func (s *stream) ReadFrom(r io.Reader) (int64, error) { return Copy(s, r) }
-
 // deliver writes chunks until the queue is empty or has failed.
 func (q *Queue) deliver() {
 	q.mu.Lock()
