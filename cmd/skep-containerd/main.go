@@ -11,7 +11,6 @@ import (
 	"runtime/debug"
 
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
-	"github.com/containerd/containerd/v2/core/diff"
 	"github.com/containerd/containerd/v2/version"
 
 	"github.com/skep-dev/skep/internal/platform/memory"
@@ -26,7 +25,7 @@ func main() {
 			}
 		}
 	}
-	diff.RegisterProcessor(compressedLayers)
+	registerDiffer()
 	go memory.Spare(context.Background())
 	if err := command.App().Run(context.Background(), os.Args); err != nil {
 		fmt.Fprintln(os.Stderr, "skep-containerd: "+err.Error())

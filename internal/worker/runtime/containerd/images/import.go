@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
-	"github.com/containerd/containerd/v2/pkg/archive"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/containerd/v2/pkg/labels"
 	"github.com/containerd/errdefs"
@@ -20,7 +19,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/readahead"
+	"github.com/skep-dev/skep/internal/platform/layertar"
 	files "github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 )
 
@@ -108,7 +107,10 @@ func (s *Store) unpackStream(ctx context.Context, r io.Reader) (digest.Digest, e
 	if err != nil {
 		return "", fmt.Errorf("unpack new image: %w", err)
 	}
-	diff, err := extract(ctx, files.Layers(mounts)[0], r)
+	diff, size, err := layertar.Extract(ctx, files.Layers(mounts)[0], nil, r)
+	if err == nil && size == 0 {
+		err = model.Errorf(model.Invalid, "the archive of a file system is empty")
+	}
 	if err == nil {
 		err = snapshots.Commit(ctx, diff.String(), key) // a first layer's chain ID is its digest
 	}
@@ -120,22 +122,4 @@ func (s *Store) unpackStream(ctx context.Context, r io.Reader) (digest.Digest, e
 		return diff, nil
 	}
 	return "", fmt.Errorf("unpack new image: %w", err)
-}
-
-// extract writes the files of a tar archive to an empty directory as containerd does, and returns the archive's digest.
-func extract(ctx context.Context, dir string, r io.Reader) (digest.Digest, error) {
-	ahead := readahead.New(r)
-	defer func() { _ = ahead.Close() }() // it cannot fail
-	sum := digest.Canonical.Digester()
-	in := io.TeeReader(ahead, sum.Hash())
-	if _, err := archive.Apply(ctx, dir, in); err != nil {
-		return "", err
-	}
-	if _, err := io.Copy(io.Discard, in); err != nil { // padding, and the checksum of a compressed archive
-		return "", err
-	}
-	if sum.Digest() == digest.FromBytes(nil) {
-		return "", model.Errorf(model.Invalid, "the archive of a file system is empty")
-	}
-	return sum.Digest(), nil
 }

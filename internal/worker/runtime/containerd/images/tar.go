@@ -22,6 +22,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/readahead"
 	files "github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 )
 
@@ -45,7 +46,9 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		return nil, err
 	}
 	defer func() { _ = plain.Close() }() // only read from
-	in := packed{plain}
+	ahead := readahead.New(plain)        // while containerd stores a part, the next one arrives
+	defer func() { _ = ahead.Close() }() // it cannot fail
+	in := packed{ahead}
 	// A tar block begins with a name; anything shorter is no archive.
 	head := make([]byte, 512)
 	if n, err := io.ReadFull(in, head); err != nil {
