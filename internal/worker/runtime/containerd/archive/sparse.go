@@ -12,13 +12,14 @@ const holeBytes = 64 << 10
 // writeSparse copies r to a new file and turns runs of zeros into holes. Archives store the holes of databases and
 // disk images as zeros, which may exceed the free disk space.
 func writeSparse(f *os.File, r io.Reader) error {
-	buffer, zeros := make([]byte, holeBytes), make([]byte, holeBytes)
+	buffer := make([]byte, holeBytes)
 	hole := false // the data so far ends in a hole
 	for {
 		n, err := io.ReadFull(r, buffer)
 		if n > 0 {
 			var writeErr error
-			if hole = bytes.Equal(buffer[:n], zeros[:n]); hole {
+			hole = buffer[0] == 0 && bytes.Equal(buffer[:n-1], buffer[1:n]) // each byte equals the next
+			if hole {
 				_, writeErr = f.Seek(int64(n), io.SeekCurrent)
 			} else {
 				_, writeErr = f.Write(buffer[:n])

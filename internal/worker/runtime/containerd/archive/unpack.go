@@ -2,6 +2,7 @@ package archive
 
 import (
 	"archive/tar"
+	"bufio"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -33,6 +34,8 @@ type unpacker struct {
 	// member is usually there too. in is empty when dir has to be looked up again.
 	dir *os.Root
 	in  string
+	// small holds the content of a small file.
+	small [holeBytes]byte
 }
 
 func (u *unpacker) unpack(ctx context.Context, archive io.Reader) error {
@@ -42,7 +45,7 @@ func (u *unpacker) unpack(ctx context.Context, archive io.Reader) error {
 		return err
 	}
 	defer func() { _ = in.Close() }() // only read from
-	r := tar.NewReader(in)
+	r := tar.NewReader(bufio.NewReaderSize(in, 256<<10))
 	for ctx.Err() == nil {
 		h, err := r.Next()
 		if err == io.EOF {
@@ -175,7 +178,7 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeDir:
 		u.dirs = append(u.dirs, h)
-	case tar.TypeSymlink, tar.TypeLink:
+	case tar.TypeReg, tar.TypeSymlink, tar.TypeLink:
 	default:
 		return dir.Chtimes(base, h.ModTime, h.ModTime)
 	}
@@ -186,15 +189,12 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 // file.
 func (u *unpacker) replace(h *tar.Header, dir *os.Root, name string, r io.Reader) error {
 	temporary := ".skep-" + rand.Text()
-	err := u.make(h, dir, temporary, r, false)
-	if err == nil {
-		err = dir.Chtimes(temporary, h.ModTime, h.ModTime)
+	if err := u.make(h, dir, temporary, r, false); err != nil {
+		return err
 	}
-	if err == nil {
-		err = dir.Rename(temporary, name)
-	}
+	err := dir.Rename(temporary, name)
 	if err != nil {
-		_ = dir.Remove(temporary) // it may not have been created
+		_ = dir.Remove(temporary) // the first error takes precedence
 	}
 	return err
 }
@@ -251,14 +251,23 @@ func (u *unpacker) make(h *tar.Header, dir *os.Root, name string, r io.Reader, e
 	return dir.Chmod(name, mode)
 }
 
+// regular creates a regular file, and removes it if it cannot be completed.
 func (u *unpacker) regular(h *tar.Header, dir *os.Root, name string, r io.Reader, uid, gid int) (err error) {
-	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY|unix.O_NONBLOCK, 0o600) // which spares Go four calls of fcntl
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
+	defer func() {
+		err = errors.Join(err, f.Close())
+		if err == nil {
+			err = dir.Chtimes(name, h.ModTime, h.ModTime)
+		}
+		if err != nil {
+			_ = dir.Remove(name) // the first error takes precedence
+		}
+	}()
 	if h.Size < holeBytes {
-		_, err = io.Copy(f, r)
+		_, err = io.CopyBuffer(struct{ io.Writer }{f}, r, u.small[:]) // os.File would allocate a buffer
 	} else {
 		err = writeSparse(f, r)
 	}
