@@ -56,11 +56,7 @@ const (
 )
 
 func main() {
-	do := run
-	if filepath.Base(os.Args[0]) == olderName {
-		do = func() error { return runOlder(os.Args[1:]) }
-	}
-	if err := do(); err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "skep-buildkit:", err)
 		os.Exit(1)
 	}

@@ -3,48 +3,46 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
+	runc "github.com/containerd/go-runc"
 )
 
-// Older versions of crun, as Debian 12 has one, do not know the option --keep of `run`: it leaves the container
-// to a later `delete`. BuildKit gives it always. For them, BuildKit runs this program by the name below instead,
-// which runs the runtime in its way.
-const (
-	olderName    = "older-runtime"
-	olderProgram = "SKEP_OCI_RUNTIME"
-	keepOption   = "--keep"
-)
+// keepOption of `run` leaves the container to a later `delete`. BuildKit always gives it, but older versions of crun, as
+// in Debian 12, do not know it.
+const keepOption = "--keep"
 
-// runtimeFor returns the program that BuildKit has to run as OCI runtime.
-func runtimeFor(ctx context.Context, cfg *config) (string, error) {
-	help, err := exec.CommandContext(ctx, cfg.Runtime, "run", "--help").Output()
+// adaptToRuntime makes BuildKit's commands suit an OCI runtime.
+func adaptToRuntime(ctx context.Context, program string) error {
+	help, err := exec.CommandContext(ctx, program, "run", "--help").Output()
 	if err != nil {
-		return "", fmt.Errorf("ask %s for its options: %w", cfg.Runtime, err)
+		return fmt.Errorf("ask %s for its options: %w", program, err)
 	}
-	if bytes.Contains(help, []byte(keepOption)) {
-		return cfg.Runtime, nil
+	if !bytes.Contains(help, []byte(keepOption)) {
+		runc.Monitor = withoutKeep{runc.Monitor}
 	}
-	own, err := os.Executable()
-	if err != nil {
-		return "", err
-	}
-	name := filepath.Join(cfg.State, olderName)
-	return name, errors.Join(os.Symlink(own, name), os.Setenv(olderProgram, cfg.Runtime))
+	return nil
 }
 
-// runOlder becomes the OCI runtime, with arguments that an older one understands.
-func runOlder(args []string) error {
-	program := os.Getenv(olderProgram)
-	args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == keepOption })
-	if i := slices.Index(args, "delete"); i >= 0 {
-		args = slices.Insert(args, i+1, "--force") // makes deleting a missing container succeed
+// withoutKeep starts the commands of a runtime that lacks keepOption.
+type withoutKeep struct{ runc.ProcessMonitor }
+
+// Start implements [runc.ProcessMonitor].
+func (m withoutKeep) Start(cmd *exec.Cmd) (chan runc.Exit, error) {
+	return m.ProcessMonitor.Start(dropKeep(cmd))
+}
+
+// StartLocked implements [runc.ProcessMonitor].
+func (m withoutKeep) StartLocked(cmd *exec.Cmd) (chan runc.Exit, error) {
+	return m.ProcessMonitor.StartLocked(dropKeep(cmd))
+}
+
+func dropKeep(cmd *exec.Cmd) *exec.Cmd {
+	cmd.Args = slices.DeleteFunc(cmd.Args, func(a string) bool { return a == keepOption })
+	if i := slices.Index(cmd.Args, "delete"); i >= 0 {
+		cmd.Args = slices.Insert(cmd.Args, i+1, "--force") // makes deleting a missing container succeed
 	}
-	return unix.Exec(program, append([]string{program}, args...), os.Environ())
+	return cmd
 }

@@ -79,8 +79,7 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 	if err := monitor.Close(); err != nil { // disables sampling: the resource usage of steps is not reported
 		return nil, err
 	}
-	program, err := runtimeFor(ctx, cfg)
-	if err != nil {
+	if err := adaptToRuntime(ctx, cfg.Runtime); err != nil {
 		return nil, err
 	}
 	hostname, err := os.Hostname()
@@ -89,7 +88,7 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 	}
 	nets := networks(d)
 	runc, err := runcexecutor.New(runcexecutor.Opt{
-		Root: filepath.Join(cfg.State, "steps"), CommandCandidates: []string{program}, DefaultCgroupParent: cfg.CgroupParent,
+		Root: filepath.Join(cfg.State, "steps"), CommandCandidates: []string{cfg.Runtime}, DefaultCgroupParent: cfg.CgroupParent,
 		ProcessMode: oci.ProcessSandbox, ApparmorProfile: cfg.AppArmor, ResourceMonitor: monitor,
 	}, nets)
 	if err != nil {
