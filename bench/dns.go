@@ -41,7 +41,7 @@ func (b *bench) queries(ctx context.Context) error {
 			row, wanted string
 			ask         func(query []byte) (answers int, err error)
 		}{
-			{"everyday, DNS queries", ">= 1.2", askMany},
+			{"everyday, DNS queries", ">= 2", askMany},
 			{"DNS queries, one at a time from a new socket", "", askEach},
 		} {
 			rates := map[string][]float64{}

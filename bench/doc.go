@@ -14,8 +14,8 @@
 //     /run. -against adds another version of Skep. As a baseline, crun alone starts as many containers, each with a
 //     network namespace and a link. containerd's own client and shim, and Skep on a tmpfs, show the floors.
 //     -engines adds Skep with user namespaces.
-//   - everyday: the docker client runs each operation that -operations selects on Skep and Docker Engine in turn. The
-//     result is the median of Docker's time over Skep's. Import, load, pull and cp move 85 MB of programs and source
+//   - everyday: the docker client runs each operation that -operations selects on Skep and Docker Engine, in a rotating
+//     order. The result is the median of Docker's time over Skep's. Import, load, pull and cp move 85 MB of programs and source
 //     files, which are new to the engine in every round; the registry is on loopback. Logs reads 500,000 lines and
 //     service logs 100,000. A build copies 400 files and runs one command. A floor is the ratio that an engine would
 //     reach if it took no longer than tar, or than a server that answers from memory. -against adds another version.

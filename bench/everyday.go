@@ -18,10 +18,12 @@ import (
 
 const (
 	// everydayRounds is how often each engine runs an operation, after a round that warms up and checks the output.
-	everydayRounds = 3
-	logLines       = 500_000
-	serviceLines   = 100_000
-	streamBytes    = 200_000_000
+	everydayRounds = 6
+	// cleanupTime is the pause before a command, in which the previous engine finishes what it does after its response.
+	cleanupTime  = 50 * time.Millisecond
+	logLines     = 500_000
+	serviceLines = 100_000
+	streamBytes  = 200_000_000
 	// logFormat is the line that containers print, with its number.
 	logFormat = `10.0.0.7 - - "GET /api/items/%06d HTTP/1.1" 200 1532 "curl/8.14.1"`
 	// floorName stands for an operation's floor among the engines.
@@ -41,7 +43,7 @@ type operation struct {
 	// renew makes the input differ from that of earlier rounds; may be nil. Removing images between the rounds would
 	// measure how ext4 skips recently deleted inodes.
 	renew func(round int) error
-	// short operations write little to the disk. They run three times as often, without a sync before each run.
+	// short operations write little to the disk. They run four times as often, without a sync before each run.
 	short bool
 	// floor is what no engine can avoid; may be nil.
 	floor *floor
@@ -160,7 +162,7 @@ func (l *everydayLab) measure(ctx context.Context, op operation) (map[string][]f
 	}
 	rounds := everydayRounds
 	if op.short {
-		rounds *= 3
+		rounds *= 4
 	}
 	times := map[string][]float64{}
 	for round := range rounds + 1 {
@@ -172,10 +174,13 @@ func (l *everydayLab) measure(ctx context.Context, op operation) (map[string][]f
 				return nil, err
 			}
 		}
-		for _, c := range l.commands(ctx, op, round) {
+		commands := l.commands(ctx, op, round)
+		first := round % len(commands) // the place in a round affects the time, so each gets each place
+		for _, c := range slices.Concat(commands[first:], commands[:first]) {
 			if round > 0 && !op.short {
 				syscall.Sync() // or this run would wait for the files of the one before
 			}
+			time.Sleep(cleanupTime)
 			took, err := c.time(op, round == 0)
 			if err != nil {
 				return nil, fmt.Errorf("%s, round %d: %w", c.name, round, err)
@@ -190,7 +195,7 @@ func (l *everydayLab) measure(ctx context.Context, op operation) (map[string][]f
 
 // enginesOf returns the engines that run an operation. Only builds are also measured without the cost of flushes.
 func (l *everydayLab) enginesOf(op operation) []*engine {
-	return slices.DeleteFunc(slices.Clone(l.engines), func(e *engine) bool { return e.name == skepInMemory && op.args[0] != "build" })
+	return slices.DeleteFunc(slices.Clone(l.engines), func(e *engine) bool { return e.name == skepInMemory && !isBuild(op.name) })
 }
 
 // commands returns the commands of one round: one for each engine, and the floor's.
@@ -209,9 +214,12 @@ func (l *everydayLab) commands(ctx context.Context, op operation, round int) []c
 	return all
 }
 
+// isBuild reports whether an operation or a row is about a build, for which both engines run BuildKit.
+func isBuild(name string) bool { return strings.HasSuffix(name, " build") }
+
 func (b *bench) addOperation(op operation, times map[string][]float64) {
-	wanted := ">= 1.2"
-	if op.name == "cached build" { // both engines run BuildKit
+	wanted := ">= 2"
+	if isBuild(op.name) {
 		wanted = ""
 	}
 	b.compare("everyday, "+op.name, wanted, "ms", times, lessIsBetter)

@@ -31,7 +31,7 @@ func (b *bench) health(ctx context.Context) error {
 				cost[e.name] = append(cost[e.name], took.Seconds())
 			}
 		}
-		b.compare("everyday, CPU for health checks", ">= 1.2", "s", cost, lessIsBetter)
+		b.compare("everyday, CPU for health checks", ">= 2", "s", cost, lessIsBetter)
 		return nil
 	})
 }

@@ -34,7 +34,7 @@ func headlines() []headline {
 		{"An uncached build", everydayRow + "uncached build"},
 		{"DNS queries", everydayRow + "DNS queries"},
 		{"200 health checks, by CPU time", everydayRow + "CPU for health checks"},
-		{"The geometric mean of the above", everydayMean},
+		{"The geometric mean of the above, without the builds", everydayMean},
 		{"A release of `examples/shop`, beside Docker's swarm with a registry", "release of the shop"},
 		{"60 tasks start", "start, rate to Docker Engine 29"},
 		{"60 tasks are removed", "removal, rate to Docker Engine 29"},
@@ -138,16 +138,16 @@ func printHeadlines(w io.Writer, rows []row) error {
 
 const everydayMean = "geometric mean of the everyday operations"
 
-// addEverydayMean adds the geometric mean of the everyday ratios, if there are several.
+// addEverydayMean adds the geometric mean of the everyday ratios without the builds, if there are several.
 func (b *bench) addEverydayMean() {
 	var logs, n float64
 	for _, r := range b.rows {
-		if strings.HasPrefix(r.Name, everydayRow) {
+		if strings.HasPrefix(r.Name, everydayRow) && !isBuild(r.Name) {
 			logs, n = logs+math.Log(r.Value), n+1
 		}
 	}
 	if n > 1 {
-		b.add(row{everydayMean, math.Exp(logs / n), "x", fmt.Sprintf("of %.0f ratios", n), ">= 2.5"})
+		b.add(row{everydayMean, math.Exp(logs / n), "x", fmt.Sprintf("of %.0f ratios", n), ">= 3"})
 	}
 }
 

@@ -40,8 +40,8 @@ import (
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/keeper"
 	"github.com/skep-dev/skep/internal/worker/router"
-	"github.com/skep-dev/skep/internal/worker/usagelog"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
+	"github.com/skep-dev/skep/internal/worker/usagelog"
 )
 
 // runDaemon is `skep daemon`: it takes its directories, and runs the node until ctx ends.
@@ -278,7 +278,7 @@ func runNode(ctx context.Context, d daemonconfig.Daemon, p daemonProcess) error 
 		Attachments:      attachments,
 		Leases:           keep,
 		Router:           https,
-		History: history,
+		History:          history,
 	})
 	withTasks := d.StopTasks || errors.Is(context.Cause(ctx), node.ErrStopTasks)
 	cancel(nil)
