@@ -8,7 +8,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= install storage machines faults git network services https workloads cluster security runtime cli images hosts compat upgrade failover standby ui
+E2E ?= install storage machines faults git network services https workloads cluster security runtime cli images hosts compat upgrade failover standby growth ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
@@ -353,6 +353,10 @@ bench-workloads: deps-shop build ## measure the reaction times of autoscaling an
 .PHONY: bench-growth
 bench-growth: deps-swarm build ## measure releases and lists among 100, 1,000 and 10,000 services, in 15 minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 45m -v -run '^TestBench(Growth|ManyReleases|Verdict)$$' ./e2e/workloads
+
+.PHONY: bench-features
+bench-features: deps-bench-features build buildkit ## measure each feature at a usual size and at ten times that, in 15 minutes (root); RUN selects cases
+	SKEP_BENCH=1 $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v -run '^TestBenchFeatures$$/($(RUN))' ./e2e/growth
 
 .PHONY: bench-storage
 bench-storage: deps-bench-storage build ## measure moves of volumes beside rsync, and their downtime, in ten minutes (root)

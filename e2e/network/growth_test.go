@@ -3,7 +3,6 @@ package network
 import (
 	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,22 +11,12 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// growthLimit is the factor by which the CPU time may grow for ten times the size.
-const growthLimit = 15
-
 // cpuTime returns the CPU time of the swarm's daemons so far.
 func cpuTime(t *testing.T, s *harness.Swarm) (sum time.Duration) {
 	t.Helper()
 	for _, n := range s.Nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, rest, _ := strings.Cut(string(stat), ") ")
-		for _, field := range strings.Fields(rest)[11:13] { // utime and stime
-			ticks, _ := strconv.Atoi(field)
-			sum += time.Duration(ticks) * 10 * time.Millisecond
-		}
+		own, _ := harness.CPUTime(t, n.PID)
+		sum += own
 	}
 	return sum
 }
@@ -49,8 +38,8 @@ func wantLinear(t *testing.T, size int, measure func(t *testing.T, s *harness.Sw
 	}
 	ratio := costs[1].Seconds() / costs[0].Seconds()
 	t.Logf("measured: %s and %s of CPU time, a ratio of %.1f", costs[0], costs[1], ratio)
-	if ratio > growthLimit {
-		t.Errorf("the limit is %d", growthLimit)
+	if ratio > harness.GrowthLimit {
+		t.Errorf("the limit is %d", harness.GrowthLimit)
 	}
 }
 

@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -117,21 +115,6 @@ func TestBusyDatabaseOnSlowLink(t *testing.T) {
 	s.query(t, "CREATE EXTENSION amcheck; SELECT bt_index_check('accounts_pkey', true)")
 }
 
-// cpuTime returns the CPU time of a process, and that of its children which have ended.
-func cpuTime(t *testing.T, pid int) (own, children time.Duration) {
-	t.Helper()
-	const tick = 10 * time.Millisecond
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var user, system, childUser, childSystem int64
-	if _, err := fmt.Sscan(strings.Join(strings.Fields(string(stat))[13:], " "), &user, &system, &childUser, &childSystem); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(user+system) * tick, time.Duration(childUser+childSystem) * tick
-}
-
 // TestCostOfSmallBackups measures the CPU time of the daemon and of restic for 30 small volumes that have not changed.
 func TestCostOfSmallBackups(t *testing.T) {
 	harness.SkipUnlessFull(t)
@@ -152,11 +135,11 @@ func TestCostOfSmallBackups(t *testing.T) {
 		s.wantBackups(t, name, 1) // its first restore test must not be counted
 	}
 	pid, began := s.Node(t, s.m).PID, time.Now()
-	daemonBefore, resticBefore := cpuTime(t, pid)
+	daemonBefore, resticBefore := harness.CPUTime(t, pid)
 	for _, name := range names {
 		s.must(t, "volume backup "+name, "succeeded")
 	}
-	daemon, restic := cpuTime(t, pid)
+	daemon, restic := harness.CPUTime(t, pid)
 	daemon, restic = daemon-daemonBefore, restic-resticBefore
 	t.Logf("%d backups took %s, and %s of CPU time: restic %s, the daemon %s", services, time.Since(began), daemon+restic, restic, daemon)
 	// restic makes each derivation of a key take up to half a second, on any machine. A third run would exceed this.
