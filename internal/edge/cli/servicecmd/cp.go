@@ -1,6 +1,7 @@
 package servicecmd
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,7 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 		return err
 	}
 	defer content.Close() //nolint:errcheck // only read
-	counted := &countingReader{Reader: content}
+	counted := &countingReader{Reader: bufio.NewReaderSize(content, copyBufferBytes)}
 	if to == "-" {
 		_, err = io.Copy(cmdutil.Raw(a.Out), counted)
 	} else if err = unpackComplete(counted, source, to); err == nil {
@@ -152,13 +153,14 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrDirNotExists))
 	}
 	if from != "-" {
-		packed, err := packLocal(source)
-		if err != nil {
-			return fmt.Errorf("read %s: %w", from, err)
+		if source.IsDir && destination.Exists && !destination.IsDir {
+			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrCannotCopyDir))
 		}
-		defer packed.Close() //nolint:errcheck // only read
-		if dir, content, err = archive.PrepareArchiveCopy(packed, source, destination); err != nil {
-			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(err))
+		if !destination.IsDir {
+			dir, source.RebaseName = archive.SplitPathDirEntry(to)
+		}
+		if content, err = packLocal(source); err != nil {
+			return fmt.Errorf("read %s: %w", from, err)
 		}
 	}
 	defer content.Close() //nolint:errcheck // only read

@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"archive/tar"
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -185,8 +186,22 @@ func (r onlyError) Read([]byte) (int, error) {
 }
 
 func (v *volumeFiles) write(ctx context.Context, dir string, content io.Reader) error {
-	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), content, v.keepOwners)
+	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), fillingReader{content}, v.keepOwners)
 	return err
+}
+
+// fillingReader fills each buffer before it returns. A request would otherwise send a chunk for each header, content and
+// padding of an archive.
+type fillingReader struct{ io.Reader }
+
+// Read implements [io.Reader]. Unlike [io.ReadFull], it tells the end from a truncated source.
+func (r fillingReader) Read(p []byte) (size int, err error) {
+	for size < len(p) && err == nil {
+		var n int
+		n, err = r.Reader.Read(p[size:])
+		size += n
+	}
+	return size, err
 }
 
 // taskFiles are the files of a running task.
@@ -233,7 +248,7 @@ func (t *taskFiles) write(ctx context.Context, dir string, content io.Reader) er
 		content = owned
 	}
 	_, err := t.docker.CopyToContainer(ctx, t.container(), client.CopyToContainerOptions{
-		DestinationPath: dir, Content: content, CopyUIDGID: !t.keepOwners,
+		DestinationPath: dir, Content: fillingReader{content}, CopyUIDGID: !t.keepOwners,
 	})
 	return err
 }
@@ -242,11 +257,12 @@ func (t *taskFiles) write(ctx context.Context, dir string, content io.Reader) er
 func ownedByRoot(content io.Reader) io.ReadCloser {
 	changed, pipe := io.Pipe()
 	go func() { // ends when either side is closed
-		from, to := tar.NewReader(content), tar.NewWriter(pipe)
+		batches, buffer := bufio.NewWriterSize(pipe, copyBufferBytes), make([]byte, copyBufferBytes)
+		from, to := tar.NewReader(content), tar.NewWriter(batches)
 		for {
 			h, err := from.Next()
 			if errors.Is(err, io.EOF) {
-				pipe.CloseWithError(to.Close())
+				pipe.CloseWithError(cmp.Or(to.Close(), batches.Flush()))
 				return
 			}
 			if err == nil {
@@ -254,7 +270,7 @@ func ownedByRoot(content io.Reader) io.ReadCloser {
 				err = to.WriteHeader(h)
 			}
 			if err == nil {
-				_, err = io.Copy(to, from) //nolint:gosec // the user's own files
+				_, err = io.CopyBuffer(to, from, buffer) //nolint:gosec // the user's own files
 			}
 			if err != nil {
 				pipe.CloseWithError(err)

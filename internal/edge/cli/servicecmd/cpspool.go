@@ -2,6 +2,9 @@ package servicecmd
 
 import (
 	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +15,11 @@ import (
 	archive "github.com/moby/go-archive"
 )
 
-// unpackComplete unpacks a downloaded archive to a local path. Each file is first received into a temporary file, so that
-// an interrupted download leaves no partial file and replaces none.
+// copyBufferBytes is the size of the buffers of a copy.
+const copyBufferBytes = 256 << 10
+
+// unpackComplete unpacks a downloaded archive to a local path. Each file is first received into memory or a temporary
+// file, so that an interrupted download leaves no partial file and replaces none.
 func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error {
 	dir, check := to, func(*tar.Header) error { return nil }
 	if !isDirectory(to) {
@@ -30,7 +36,9 @@ func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error
 	_ = os.Remove(spool.Name()) // at once, where the system allows it
 	complete, pipe := io.Pipe()
 	go func() { // ends when either side is closed
-		err := passComplete(tar.NewWriter(pipe), tar.NewReader(content), spool, check)
+		batches := bufio.NewWriterSize(pipe, copyBufferBytes)
+		err := passComplete(tar.NewWriter(batches), tar.NewReader(content), spool, check)
+		err = cmp.Or(err, batches.Flush())
 		_ = spool.Close() // its content is no longer needed
 		_ = os.Remove(spool.Name())
 		pipe.CloseWithError(err)
@@ -75,9 +83,10 @@ func dropPrivileges(h *tar.Header) (keep bool) {
 	return h.Typeflag != tar.TypeBlock && h.Typeflag != tar.TypeChar
 }
 
-// passComplete copies the entries of an archive without their privileges, each once spool has all of its content. It
+// passComplete copies the entries of an archive without their privileges, each once all of its content is there. It
 // applies checkFirst to the first one, which is the source itself.
 func passComplete(to *tar.Writer, from *tar.Reader, spool *os.File, checkFirst func(*tar.Header) error) error {
+	buffer := make([]byte, copyBufferBytes)
 	for isFirst := true; ; isFirst = false {
 		h, err := from.Next()
 		if errors.Is(err, io.EOF) {
@@ -92,15 +101,26 @@ func passComplete(to *tar.Writer, from *tar.Reader, spool *os.File, checkFirst f
 		if !dropPrivileges(h) {
 			continue
 		}
-		size, err := io.Copy(io.NewOffsetWriter(spool, 0), from)
+		content, err := receive(from, h.Size, buffer, spool)
 		if err != nil {
 			return err
 		}
 		if err := to.WriteHeader(h); err != nil {
 			return err
 		}
-		if _, err := io.Copy(to, io.NewSectionReader(spool, 0, size)); err != nil {
+		if _, err := io.Copy(to, content); err != nil {
 			return err
 		}
 	}
+}
+
+// receive reads all of an entry, into buffer if it fits, and otherwise into spool.
+func receive(from io.Reader, size int64, buffer []byte, spool *os.File) (io.Reader, error) {
+	if size > int64(len(buffer)) {
+		n, err := io.CopyBuffer(io.NewOffsetWriter(spool, 0), from, buffer)
+		return io.NewSectionReader(spool, 0, n), err
+	}
+	received := bytes.NewBuffer(buffer[:0])
+	_, err := received.ReadFrom(from)
+	return received, err
 }

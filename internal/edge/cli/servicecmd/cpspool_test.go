@@ -13,13 +13,20 @@ import (
 )
 
 func TestInterruptedDownloadKeepsFiles(t *testing.T) {
+	for _, size := range []int{5000, copyBufferBytes, copyBufferBytes + 5000} {
+		interruptDownload(t, size)
+	}
+}
+
+func interruptDownload(t *testing.T, size int) {
+	t.Helper()
 	var packed bytes.Buffer
 	w := tar.NewWriter(&packed)
 	for _, name := range []string{"first", "second"} {
-		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: 5000}); err != nil {
+		if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(size)}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.Write([]byte(strings.Repeat("n", 5000))); err != nil {
+		if _, err := w.Write([]byte(strings.Repeat("n", size))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -33,7 +40,7 @@ func TestInterruptedDownloadKeepsFiles(t *testing.T) {
 	}
 	first, _ := os.ReadFile(filepath.Join(dir, "first"))
 	second, _ := os.ReadFile(filepath.Join(dir, "second"))
-	if entries, _ := os.ReadDir(dir); len(first) != 5000 || string(second) != "old" || len(entries) != 2 {
+	if entries, _ := os.ReadDir(dir); len(first) != size || string(second) != "old" || len(entries) != 2 {
 		t.Errorf("the files have %d and %d bytes, and the directory has %v", len(first), len(second), entries)
 	}
 }

@@ -2,8 +2,9 @@ package archive
 
 import (
 	"archive/tar"
+	"bufio"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -33,26 +34,34 @@ type packer struct {
 	w      *tar.Writer
 	seen   map[inode]string
 	userNS userns.Mapping
+	// batches is below w. Without it, each header, content and padding is a write to the network.
+	batches *bufio.Writer
+	scratch []byte
 }
 
 func newPacker(ctx context.Context, w io.Writer, userNS userns.Mapping) *packer {
-	return &packer{ctx: ctx, w: tar.NewWriter(w), seen: map[inode]string{}, userNS: userNS}
+	const batchBytes = 256 << 10
+	batches := bufio.NewWriterSize(w, batchBytes)
+	return &packer{
+		ctx: ctx, w: tar.NewWriter(batches), seen: map[inode]string{}, userNS: userNS, batches: batches, scratch: make([]byte, batchBytes),
+	}
 }
 
 // archive writes a whole archive of f under a name. With an empty name, the directory itself is left out. After an error
 // it omits the end marker, at which a client would stop reading and report success.
 func (t *packer) archive(f *os.File, name string) error {
-	if err := safepath.WalkFD(t.ctx, int(f.Fd()), func(e *safepath.Entry) error {
+	err := safepath.WalkFD(t.ctx, int(f.Fd()), func(e *safepath.Entry) error {
 		if e.Path != "." {
 			return t.add(e, beneath(name, e.Path))
 		} else if name != "" {
 			return t.add(e, name)
 		}
 		return nil
-	}); err != nil {
-		return err
+	})
+	if err == nil {
+		err = t.w.Close()
 	}
-	return t.w.Close()
+	return cmp.Or(err, t.batches.Flush())
 }
 
 // add packs one entry under a name.
@@ -111,13 +120,13 @@ func (t *packer) file(f *os.File, name string) error {
 		return err
 	}
 	// The header fixes the size: truncate a file that has grown since, and pad one that has shrunk.
-	n, err := io.CopyN(t.w, f, info.Size())
-	if err != nil && !errors.Is(err, io.EOF) {
+	n, err := io.CopyBuffer(t.w, io.LimitReader(f, info.Size()), t.scratch)
+	if err != nil {
 		return fmt.Errorf("pack %s: %w", name, err)
 	}
-	zeros := make([]byte, 32<<10)
 	for n < info.Size() {
-		k, err := t.w.Write(zeros[:min(info.Size()-n, int64(len(zeros)))])
+		clear(t.scratch)
+		k, err := t.w.Write(t.scratch[:min(info.Size()-n, int64(len(t.scratch)))])
 		if err != nil {
 			return fmt.Errorf("pack %s: %w", name, err)
 		}

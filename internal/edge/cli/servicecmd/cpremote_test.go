@@ -1,0 +1,22 @@
+package servicecmd
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+func TestUploadFillsItsChunks(t *testing.T) {
+	for _, end := range []error{io.EOF, io.ErrUnexpectedEOF} {
+		r := fillingReader{io.MultiReader(iotest.OneByteReader(strings.NewReader("abcdef")), iotest.ErrReader(end))}
+		chunk := make([]byte, 4)
+		if n, err := r.Read(chunk); n != 4 || err != nil {
+			t.Errorf("the first chunk has %d bytes: %v", n, err)
+		}
+		if n, err := r.Read(chunk); n != 2 || !errors.Is(err, end) {
+			t.Errorf("the last chunk has %d bytes and the error %v, want %v", n, err, end)
+		}
+	}
+}
