@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 )
 
 const (
@@ -39,11 +40,13 @@ func Reduce(to io.Writer, archive io.Reader, cached []string) error {
 	}
 	buffered := bufio.NewWriterSize(to, 32<<10)                // gzip writes a few hundred bytes at a time
 	packed, _ := gzip.NewWriterLevel(buffered, gzip.BestSpeed) // the level is valid
+	var buffer bytes.Buffer
 	err := rewrite(packed, archive, func(out *tar.Writer, h *tar.Header, content io.Reader) error {
 		if len(cached) == 0 {
 			return writeFile(out, h, content)
 		}
-		return reduceFile(out, h, content, isCached)
+		buffer.Reset()
+		return reduceFile(out, h, content, isCached, &buffer)
 	})
 	if err != nil {
 		return err
@@ -51,8 +54,8 @@ func Reduce(to io.Writer, archive io.Reader, cached []string) error {
 	return cmp.Or(packed.Close(), buffered.Flush())
 }
 
-func reduceFile(out *tar.Writer, h *tar.Header, content io.Reader, isCached map[string]bool) (err error) {
-	buffer, sum := new(bytes.Buffer), sha256.New()
+func reduceFile(out *tar.Writer, h *tar.Header, content io.Reader, isCached map[string]bool, buffer *bytes.Buffer) (err error) {
+	sum := sha256.New()
 	spool, spooled := io.Writer(buffer), io.Reader(buffer)
 	if h.Size > maxBuffered {
 		var f *os.File
@@ -62,7 +65,7 @@ func reduceFile(out *tar.Writer, h *tar.Header, content io.Reader, isCached map[
 		defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 		spool, spooled = f, io.NewSectionReader(f, 0, h.Size)
 	}
-	if _, err := io.Copy(io.MultiWriter(spool, sum), content); err != nil {
+	if err := copyContent(io.MultiWriter(spool, sum), content); err != nil {
 		return err
 	}
 	digest := hex.EncodeToString(sum.Sum(nil))
@@ -101,6 +104,15 @@ func writeFile(out *tar.Writer, h *tar.Header, content io.Reader) error {
 	if err := out.WriteHeader(h); err != nil {
 		return err
 	}
-	_, err := io.Copy(out, content)
+	return copyContent(out, content)
+}
+
+var copyBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
+
+// copyContent is [io.Copy] without a new buffer for each file.
+func copyContent(to io.Writer, content io.Reader) error {
+	buffer, _ := copyBuffers.Get().(*[32 << 10]byte)
+	defer copyBuffers.Put(buffer)
+	_, err := io.CopyBuffer(to, content, buffer[:])
 	return err
 }
