@@ -112,7 +112,8 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 	defer tick.Stop()
 	var sent *skepv1.NodeReport
 	var inspected time.Time
-	var checked map[string]bool // the tasks that did not listen at the last inspection
+	var checked map[string]bool   // the tasks that did not listen at the last inspection
+	open := map[string][]uint32{} // by task, the ports at which it has been found to listen since then
 	for {
 		if time.Since(inspected) > inspectEvery-faultsEvery/2 {
 			inspected = time.Now()
@@ -122,6 +123,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			}
 			a.faults.setTasks(found)
 			checked = closedPorts(found)
+			clear(open)
 		}
 		var routerErr error
 		if a.cfg.Router != nil {
@@ -163,7 +165,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			return ctx.Err()
 		case <-tick.C:
 		case <-a.worker.rerouted: // a deployment that only changes a route waits for the result
-			if a.worker.hasChangedPorts(checked) {
+			if a.worker.hasChangedPorts(checked, open) {
 				inspected = time.Time{}
 			}
 		case <-woken:
@@ -182,12 +184,21 @@ func closedPorts(faults []*skepv1.TaskFault) map[string]bool {
 	return closed
 }
 
-// hasChangedPorts reports whether closedPorts would now return other tasks. It costs less than an inspection.
-func (w *worker) hasChangedPorts(closed map[string]bool) bool {
+// hasChangedPorts reports whether closedPorts would now return other tasks. It costs less than an inspection. It
+// adds the tasks that listen to open, and skips them while their ports stay the same: each task of a release changes the
+// routes, and must not cause a look at all others.
+func (w *worker) hasChangedPorts(closed map[string]bool, open map[string][]uint32) bool {
 	for m, task := range w.running() {
-		why := w.notListening(w.routedPorts(m.id), task.GetStatus().GetContainer().GetContainerId())
-		if (why != "") != closed[m.id] {
+		ports := w.routedPorts(m.id)
+		if known, isOpen := open[m.id]; isOpen && slices.Equal(known, ports) {
+			continue
+		}
+		listens := w.notListening(ports, task.GetStatus().GetContainer().GetContainerId()) == ""
+		if listens == closed[m.id] {
 			return true
+		}
+		if listens {
+			open[m.id] = ports
 		}
 	}
 	return false

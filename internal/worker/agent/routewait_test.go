@@ -3,6 +3,7 @@ package agent
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -40,6 +41,31 @@ func TestTaskWaitsForItsRoute(t *testing.T) {
 		e.on.Store(true)
 		r.settle()
 		r.want("t1", api.TaskState_RUNNING, 1, 1)
+	})
+}
+
+// A release changes the routes once for each of its tasks.
+func TestOtherRoutesCauseNoLookAtATask(t *testing.T) {
+	withListeningNetworks(t, func(r *rig, e *listeningNetworks) {
+		e.on.Store(true)
+		e.route(80)
+		r.assign(site("web.test"))
+		r.want("t1", api.TaskState_RUNNING, 1, 1)
+		looksAfter := func(port uint32, updates int) int32 {
+			before := e.asked.Load()
+			for range updates {
+				e.route(port)
+				synctest.Wait()
+			}
+			return e.asked.Load() - before
+		}
+		looksAfter(80, 2) // an inspection may be due
+		if looks := looksAfter(80, 20); looks != 0 {
+			r.Errorf("the same port was checked %d more times", looks)
+		}
+		if looksAfter(8000, 1) == 0 {
+			r.Error("a new port was not checked at once")
+		}
 	})
 }
 
