@@ -115,7 +115,7 @@ var cases = []benchCase{
 		{script: "skep deploy", name: "skep deploy of a chain"},
 		{script: "V=2 skep deploy", name: "a release of all"},
 	}},
-	{name: "replicas", size: 5, setup: `service web 'ports: ["8080:80"]' "replicas: $N"`, steps: []step{
+	{name: "replicas", size: 5, setup: `service web 'command: serve, ports: ["8080:80"]' "replicas: $N"`, steps: []step{
 		{script: "skep deploy"},
 		{script: "skep restart shop_web"},
 		{script: "skep exec --image $IMAGE shop_web true"},
