@@ -19,6 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/buildcontext"
+	"github.com/skep-dev/skep/internal/platform/readahead"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
@@ -55,7 +56,7 @@ func (p *Deployment) sendContext(ctx context.Context, b *compose.Build, o client
 		_ = packed.Close() // only read
 	}()
 	if o.Dockerfile = dockerfile; o.BuildID == "" {
-		return p.runBuild(ctx, io.NopCloser(packed), o, out)
+		return p.runBuild(ctx, io.NopCloser(readahead.Filling(packed)), o, out)
 	}
 	reduced, to := io.Pipe()
 	defer reduced.Close() //nolint:errcheck // it returns no error

@@ -42,17 +42,12 @@ func New(source io.Reader) *Reader {
 	return r
 }
 
-// fill reads one block. It does not use [io.ReadFull], which would make the end look like a truncated source.
-func (r *Reader) fill(source io.Reader, block []byte) (err error) {
+// fill reads one block.
+func (r *Reader) fill(source io.Reader, block []byte) error {
 	if block == nil {
 		block = make([]byte, blockSize)
 	}
-	size := 0
-	for size < blockSize && err == nil {
-		var n int
-		n, err = source.Read(block[size:blockSize])
-		size += n
-	}
+	size, err := Filling(source).Read(block[:blockSize])
 	r.full <- block[:size]
 	return err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/readahead"
 )
 
 // This file finds the side of `skep cp` that is in the swarm.
@@ -186,22 +187,8 @@ func (r onlyError) Read([]byte) (int, error) {
 }
 
 func (v *volumeFiles) write(ctx context.Context, dir string, content io.Reader) error {
-	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), fillingReader{content}, v.keepOwners)
+	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), readahead.Filling(content), v.keepOwners)
 	return err
-}
-
-// fillingReader fills each buffer before it returns. A request would otherwise send a chunk for each header, content and
-// padding of an archive.
-type fillingReader struct{ io.Reader }
-
-// Read implements [io.Reader]. Unlike [io.ReadFull], it tells the end from a truncated source.
-func (r fillingReader) Read(p []byte) (size int, err error) {
-	for size < len(p) && err == nil {
-		var n int
-		n, err = r.Reader.Read(p[size:])
-		size += n
-	}
-	return size, err
 }
 
 // taskFiles are the files of a running task.
@@ -248,7 +235,7 @@ func (t *taskFiles) write(ctx context.Context, dir string, content io.Reader) er
 		content = owned
 	}
 	_, err := t.docker.CopyToContainer(ctx, t.container(), client.CopyToContainerOptions{
-		DestinationPath: dir, Content: fillingReader{content}, CopyUIDGID: !t.keepOwners,
+		DestinationPath: dir, Content: readahead.Filling(content), CopyUIDGID: !t.keepOwners,
 	})
 	return err
 }

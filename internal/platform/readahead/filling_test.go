@@ -1,4 +1,4 @@
-package servicecmd
+package readahead
 
 import (
 	"errors"
@@ -8,9 +8,9 @@ import (
 	"testing/iotest"
 )
 
-func TestUploadFillsItsChunks(t *testing.T) {
+func TestFilling(t *testing.T) {
 	for _, end := range []error{io.EOF, io.ErrUnexpectedEOF} {
-		r := fillingReader{io.MultiReader(iotest.OneByteReader(strings.NewReader("abcdef")), iotest.ErrReader(end))}
+		r := Filling(io.MultiReader(iotest.OneByteReader(strings.NewReader("abcdef")), iotest.ErrReader(end)))
 		chunk := make([]byte, 4)
 		if n, err := r.Read(chunk); n != 4 || err != nil {
 			t.Errorf("the first chunk has %d bytes: %v", n, err)
