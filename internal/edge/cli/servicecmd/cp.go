@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,17 +150,15 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 	if from == "-" && !destination.IsDir {
 		return fmt.Errorf("%s:%s is not a directory, which a tar archive needs", name, to)
 	}
-	if !source.IsDir && !destination.Exists && strings.HasSuffix(to, "/") {
-		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrDirNotExists))
-	}
 	if from != "-" {
-		if source.IsDir && destination.Exists && !destination.IsDir {
-			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrCannotCopyDir))
+		var newName string
+		dir, newName, err = placeCopy(source, destination)
+		if err != nil {
+			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(err))
 		}
-		if !destination.IsDir {
-			dir, source.RebaseName = archive.SplitPathDirEntry(to)
-		}
-		if content, err = packLocal(source); err != nil {
+		source.RebaseName = cmp.Or(newName, source.RebaseName)
+		content, err = packLocal(source)
+		if err != nil {
 			return fmt.Errorf("read %s: %w", from, err)
 		}
 	}
@@ -169,6 +168,23 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, err)
 	}
 	return reportCopy(a, counted.bytes.Load(), "to", remote)
+}
+
+// placeCopy returns the directory that receives an upload, and its new name or "". It decides like
+// [archive.PrepareArchiveCopy], which would parse the whole archive again to rename it.
+func placeCopy(source, destination archive.CopyInfo) (dir, newName string, _ error) {
+	dir, newName = archive.SplitPathDirEntry(destination.Path)
+	namesDirectory := newName == "." || strings.HasSuffix(destination.Path, "/")
+	switch {
+	case destination.IsDir:
+		return destination.Path, "", nil
+	case destination.Exists && source.IsDir:
+		return "", "", archive.ErrCannotCopyDir
+	case !destination.Exists && !source.IsDir && namesDirectory:
+		return "", "", archive.ErrDirNotExists
+	default:
+		return dir, newName, nil
+	}
 }
 
 // packLocal returns an archive of a local path. It first opens all files, because the archiver skips those that it

@@ -260,6 +260,7 @@ func ownedByRoot(content io.Reader) io.ReadCloser {
 				_, err = io.CopyBuffer(to, from, buffer) //nolint:gosec // the user's own files
 			}
 			if err != nil {
+				_ = batches.Flush() // the files before the error still arrive
 				pipe.CloseWithError(err)
 				return
 			}
