@@ -1,6 +1,8 @@
 package servicecmd
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +113,7 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 		return err
 	}
 	defer content.Close() //nolint:errcheck // only read
-	counted := &countingReader{Reader: content}
+	counted := &countingReader{Reader: bufio.NewReaderSize(content, copyBufferBytes)}
 	if to == "-" {
 		_, err = io.Copy(cmdutil.Raw(a.Out), counted)
 	} else if err = unpackComplete(counted, source, to); err == nil {
@@ -148,17 +150,16 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 	if from == "-" && !destination.IsDir {
 		return fmt.Errorf("%s:%s is not a directory, which a tar archive needs", name, to)
 	}
-	if !source.IsDir && !destination.Exists && strings.HasSuffix(to, "/") {
-		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrDirNotExists))
-	}
 	if from != "-" {
-		packed, err := packLocal(source)
+		var newName string
+		dir, newName, err = placeCopy(source, destination)
+		if err != nil {
+			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(err))
+		}
+		source.RebaseName = cmp.Or(newName, source.RebaseName)
+		content, err = packLocal(source)
 		if err != nil {
 			return fmt.Errorf("read %s: %w", from, err)
-		}
-		defer packed.Close() //nolint:errcheck // only read
-		if dir, content, err = archive.PrepareArchiveCopy(packed, source, destination); err != nil {
-			return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(err))
 		}
 	}
 	defer content.Close() //nolint:errcheck // only read
@@ -167,6 +168,23 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, err)
 	}
 	return reportCopy(a, counted.bytes.Load(), "to", remote)
+}
+
+// placeCopy returns the directory that receives an upload, and its new name or "". It decides like
+// [archive.PrepareArchiveCopy], which would parse the whole archive again to rename it.
+func placeCopy(source, destination archive.CopyInfo) (dir, newName string, _ error) {
+	dir, newName = archive.SplitPathDirEntry(destination.Path)
+	namesDirectory := newName == "." || strings.HasSuffix(destination.Path, "/")
+	switch {
+	case destination.IsDir:
+		return destination.Path, "", nil
+	case destination.Exists && source.IsDir:
+		return "", "", archive.ErrCannotCopyDir
+	case !destination.Exists && !source.IsDir && namesDirectory:
+		return "", "", archive.ErrDirNotExists
+	default:
+		return dir, newName, nil
+	}
 }
 
 // packLocal returns an archive of a local path. It first opens all files, because the archiver skips those that it

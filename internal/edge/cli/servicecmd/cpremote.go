@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"archive/tar"
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -22,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/readahead"
 )
 
 // This file finds the side of `skep cp` that is in the swarm.
@@ -185,7 +187,7 @@ func (r onlyError) Read([]byte) (int, error) {
 }
 
 func (v *volumeFiles) write(ctx context.Context, dir string, content io.Reader) error {
-	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), content, v.keepOwners)
+	_, err := v.api.WriteVolumeFiles(ctx, v.resolve(dir), readahead.Filling(content), v.keepOwners)
 	return err
 }
 
@@ -233,7 +235,7 @@ func (t *taskFiles) write(ctx context.Context, dir string, content io.Reader) er
 		content = owned
 	}
 	_, err := t.docker.CopyToContainer(ctx, t.container(), client.CopyToContainerOptions{
-		DestinationPath: dir, Content: content, CopyUIDGID: !t.keepOwners,
+		DestinationPath: dir, Content: readahead.Filling(content), CopyUIDGID: !t.keepOwners,
 	})
 	return err
 }
@@ -242,11 +244,12 @@ func (t *taskFiles) write(ctx context.Context, dir string, content io.Reader) er
 func ownedByRoot(content io.Reader) io.ReadCloser {
 	changed, pipe := io.Pipe()
 	go func() { // ends when either side is closed
-		from, to := tar.NewReader(content), tar.NewWriter(pipe)
+		batches, buffer := bufio.NewWriterSize(pipe, copyBufferBytes), make([]byte, copyBufferBytes)
+		from, to := tar.NewReader(content), tar.NewWriter(batches)
 		for {
 			h, err := from.Next()
 			if errors.Is(err, io.EOF) {
-				pipe.CloseWithError(to.Close())
+				pipe.CloseWithError(cmp.Or(to.Close(), batches.Flush()))
 				return
 			}
 			if err == nil {
@@ -254,9 +257,10 @@ func ownedByRoot(content io.Reader) io.ReadCloser {
 				err = to.WriteHeader(h)
 			}
 			if err == nil {
-				_, err = io.Copy(to, from) //nolint:gosec // the user's own files
+				_, err = io.CopyBuffer(to, from, buffer) //nolint:gosec // the user's own files
 			}
 			if err != nil {
+				_ = batches.Flush() // the files before the error still arrive
 				pipe.CloseWithError(err)
 				return
 			}
