@@ -42,6 +42,9 @@ func parseDotEnv(name string, data []byte, found map[string]string, lookup func(
 	if err != nil {
 		return fmt.Errorf("read env file: %w", err)
 	}
+	if err := checkExpansion(name, data); err != nil {
+		return fmt.Errorf("read env file: %w", err)
+	}
 	parse := func(lookup lookupFunc) (map[string]string, error) {
 		return dotenv.ParseWithLookup(bytes.NewReader(data), lookup)
 	}

@@ -129,6 +129,9 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 	if err := s.readFiles(ctx); err != nil {
 		return err
 	}
+	if err := checkFiles(o, s.details.ConfigFiles, s.dir); err != nil {
+		return err
+	}
 	if !isNamed {
 		if s.stored, err = s.readStored(o, s.dir, s.details.ConfigFiles); err != nil {
 			return err
@@ -144,9 +147,6 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 		text := keepHashes(f.Content)
 		s.gaps.look(s.heard, text, s.Environment)
 		s.texts = append(s.texts, string(text))
-		if err := checkFile(f.Filename, text, s.dir, map[string]bool{}); err != nil {
-			return err
-		}
 		if s.details.ConfigFiles[i].Content, err = s.included.rewrite(text, s.dir); err != nil {
 			return err
 		}

@@ -37,6 +37,8 @@ type Options struct {
 	Profiles []string
 	// Services are the keys of services to enable too, with their dependencies. Each enables one of its profiles.
 	Services []string
+	// Partial is set if the caller deploys only some services. The files may then have more than a deployment can.
+	Partial bool
 	// Name is the stack; empty takes COMPOSE_PROJECT_NAME, the file's name key, or its directory's name.
 	Name string
 	// Env is the environment of the process, each KEY=value.

@@ -5,24 +5,46 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
+	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
-// maxDepth is far above the nesting of real files. The loader's time grows with a power of the depth: minutes for
-// a few kilobytes.
-const maxDepth = 64
+// checkFiles rejects compose files that exceed a limit or have an unknown encoding. It also checks included and
+// extended files, which the loader reads directly. Missing files and invalid YAML are left to the loader to report.
+func checkFiles(o Options, files []types.ConfigFile, dir string) error {
+	c := &fileChecker{seen: map[string]bool{}, services: map[string]bool{}, anchors: map[*yaml.Node]extent{}}
+	for _, f := range files {
+		if err := c.check(f.Filename, f.Content, dir, true); err != nil {
+			return err
+		}
+	}
+	deploysAll := !o.Partial && !c.hasOptionalServices
+	if deploysAll && len(c.services) > deployments.MaxServices {
+		return fmt.Errorf("%s: the stack has %d services, and a deployment can have %d: split the stack, or deploy some at a time "+
+			"with --service", files[0].Filename, len(c.services), deployments.MaxServices)
+	}
+	return nil
+}
 
-// checkFile rejects a compose file that is nested too deeply or has an unknown encoding. It also checks included
-// and extended files, which the loader reads directly. Missing files and invalid YAML are left to the loader to
-// report.
-func checkFile(name string, data []byte, dir string, seen map[string]bool) error {
-	d := yaml.NewDecoder(bytes.NewReader(data))
-	for {
+// fileChecker holds the totals of the files of a stack.
+type fileChecker struct {
+	seen, services      map[string]bool
+	anchors             map[*yaml.Node]extent
+	ports               int
+	hasOptionalServices bool
+}
+
+// check checks a file and those that it refers to. isDeployed is false for one that services only extend.
+func (c *fileChecker) check(name string, data []byte, dir string, isDeployed bool) error {
+	for d := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var document yaml.Node
 		err := d.Decode(&document)
 		if errors.Is(err, io.EOF) {
@@ -31,69 +53,107 @@ func checkFile(name string, data []byte, dir string, seen map[string]bool) error
 		if err != nil {
 			return textfile.Explain(name, data, err)
 		}
-		if n := deepest(&document, 0); n != nil {
-			return fmt.Errorf("%s: line %d is nested more than %d levels deep", name, n.Line, maxDepth)
-		}
-		for _, other := range others(&document) {
-			if !filepath.IsAbs(other) {
-				other = filepath.Join(dir, other)
-			}
-			if seen[other] {
-				continue
-			}
-			seen[other] = true
-			data, err := os.ReadFile(other)
-			if err != nil {
-				continue
-			}
-			if data, err = textfile.Decode(other, data); err != nil {
-				return err
-			}
-			if err := checkFile(other, data, filepath.Dir(other), seen); err != nil {
-				return err
-			}
+		if err := c.checkDocument(name, &document, dir, isDeployed); err != nil {
+			return err
 		}
 	}
 }
 
-// others returns the files that a compose file includes and extends, with the paths as written. Malformed entries
-// are left to the loader to reject.
-func others(document *yaml.Node) (files []string) {
-	var top struct {
-		Include  []yaml.Node
-		Services map[string]struct{ Extends yaml.Node }
+func (c *fileChecker) checkDocument(name string, document *yaml.Node, dir string, isDeployed bool) error {
+	m := measurer{anchors: c.anchors}
+	if _, err := m.measure(document, 0); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	_ = document.Decode(&top)
-	for _, n := range top.Include {
-		var long struct{ Path yaml.Node }
-		if n.Kind == yaml.MappingNode && n.Decode(&long) == nil {
-			n = long.Path
+	c.hasOptionalServices = c.hasOptionalServices || m.hasOptionalServices
+	top := entriesOf(document)
+	for _, entry := range contentOf(top["include"]) {
+		paths := resolved(entry)
+		if paths.Kind == yaml.MappingNode {
+			paths = resolved(entriesOf(entry)["path"])
 		}
-		if n.Kind == yaml.ScalarNode {
-			files = append(files, n.Value)
-		}
-		for _, one := range n.Content {
-			files = append(files, one.Value)
+		for _, path := range textsOf(paths) {
+			if err := c.checkOther(absoluteIn(dir, path), isDeployed); err != nil {
+				return err
+			}
 		}
 	}
-	for _, s := range top.Services {
-		var from struct{ File string }
-		if s.Extends.Decode(&from) == nil && from.File != "" {
-			files = append(files, from.File)
+	services := entriesOf(top["services"])
+	for _, key := range slices.Sorted(maps.Keys(services)) {
+		service := entriesOf(services[key])
+		if isDeployed {
+			c.services[key] = true
 		}
-	}
-	return files
-}
-
-// deepest returns a node below the allowed depth, or nil.
-func deepest(n *yaml.Node, depth int) *yaml.Node {
-	if depth > maxDepth {
-		return n
-	}
-	for _, below := range n.Content {
-		if found := deepest(below, depth+1); found != nil {
-			return found
+		for _, entry := range contentOf(service["ports"]) {
+			c.ports += portsIn(resolved(entry).Value)
+		}
+		if c.ports > maxPorts {
+			return fmt.Errorf("%s: services.%s.ports: the stack has more than %d ports: narrow its port ranges, or use network_mode: host",
+				name, key, maxPorts)
+		}
+		for _, path := range textsOf(resolved(entriesOf(service["extends"])["file"])) {
+			if err := c.checkOther(absoluteIn(dir, path), false); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// checkOther checks an included or extended file once.
+func (c *fileChecker) checkOther(name string, isDeployed bool) error {
+	if c.seen[name] {
+		return nil
+	}
+	c.seen[name] = true
+	data, err := os.ReadFile(name)
+	if err != nil {
+		c.hasOptionalServices = true // its path may have a variable
+		return nil                   //nolint:nilerr // the loader says so
+	}
+	data, err = textfile.Decode(name, data)
+	if err != nil {
+		return err
+	}
+	return c.check(name, data, filepath.Dir(name), isDeployed)
+}
+
+// resolved returns the node that an alias refers to, or else n, which may be nil.
+func resolved(n *yaml.Node) *yaml.Node {
+	if n != nil && n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// contentOf returns the children of a node, which may be nil or an alias.
+func contentOf(n *yaml.Node) []*yaml.Node {
+	if n == nil {
+		return nil
+	}
+	return resolved(n).Content
+}
+
+// entriesOf returns the values of a measured mapping by key, including merged ones. A list of mappings is merged.
+func entriesOf(n *yaml.Node) map[string]*yaml.Node {
+	entries := map[string]*yaml.Node{}
+	addEntries(entries, n)
+	return entries
+}
+
+// addEntries adds those entries of a node whose keys are new.
+func addEntries(entries map[string]*yaml.Node, n *yaml.Node) {
+	merged := contentOf(n)
+	if n != nil && resolved(n).Kind == yaml.MappingNode {
+		merged = nil
+		for pair := range slices.Chunk(contentOf(n), 2) {
+			if key := resolved(pair[0]).Value; key == mergeKey {
+				merged = pair[1:]
+			} else if entries[key] == nil {
+				entries[key] = pair[1]
+			}
+		}
+	}
+	for _, one := range merged {
+		addEntries(entries, one)
+	}
 }

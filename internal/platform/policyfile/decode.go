@@ -14,10 +14,11 @@ import (
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
-// Bounds for a file that aliases inflate, and for the errors that are shown.
+// Bounds for a file that aliases inflate, and for the errors that are shown and sought.
 const (
 	maxValues = 200_000
 	maxErrors = 20
+	maxSought = 1000
 )
 
 // field is a key of a mapping.
@@ -59,7 +60,13 @@ func (d *decoder) refuse(line int, format string, args ...any) {
 	d.errs = append(d.errs, fmt.Errorf("%s:%d: %s", d.name, line, fmt.Sprintf(format, args...)))
 }
 
+// hasGivenUp reports whether the rest of the file is not worth reading.
+func (d *decoder) hasGivenUp() bool { return len(d.errs) >= maxSought || d.values >= maxValues }
+
 func (d *decoder) err() error {
+	if len(d.errs) >= maxSought {
+		return errors.Join(append(d.errs[:maxErrors], fmt.Errorf("%s: and many more errors", d.name))...)
+	}
 	if more := len(d.errs) - maxErrors; more > 0 {
 		return errors.Join(append(d.errs[:maxErrors], fmt.Errorf("%s: and %d more errors", d.name, more))...)
 	}
@@ -77,10 +84,11 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 
 // decode sets v, the value of a key, from a node.
 func (d *decoder) decode(key string, n *yaml.Node, v reflect.Value) {
-	if d.values++; d.values >= maxValues {
-		if d.values == maxValues {
-			d.errs = []error{fmt.Errorf("%s has more than %d values: split it by section", d.name, maxValues)}
-		}
+	d.values++
+	if d.values == maxValues {
+		d.errs = []error{fmt.Errorf("%s has more than %d values: split it by section", d.name, maxValues)}
+	}
+	if d.hasGivenUp() {
 		return
 	}
 	n = resolve(n)
@@ -113,6 +121,9 @@ func (d *decoder) sequence(key string, n *yaml.Node, v reflect.Value) {
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
 	for i, item := range items {
+		if d.hasGivenUp() {
+			return
+		}
 		d.decode("an entry of "+key, item, v.Index(i))
 	}
 }
@@ -129,11 +140,14 @@ func (d *decoder) mapping(key string, n *yaml.Node, v reflect.Value) {
 	}
 	lines, known := map[string]int{}, true
 	for pair := range slices.Chunk(n.Content, 2) {
+		if d.hasGivenUp() {
+			return
+		}
 		name := strings.ReplaceAll(strings.TrimSpace(pair[0].Value), "_", "-")
 		i := slices.Index(names, name)
-		switch similar := textfile.Similar(name, names); {
-		case i < 0 && similar != "":
-			d.refuse(pair[0].Line, "there is no key %q in %s; did you mean %s?", pair[0].Value, key, similar)
+		switch {
+		case i < 0 && textfile.Similar(name, names) != "":
+			d.refuse(pair[0].Line, "there is no key %q in %s; did you mean %s?", pair[0].Value, key, textfile.Similar(name, names))
 		case i < 0:
 			d.refuse(pair[0].Line, "there is no key %q in %s: its keys are %s", pair[0].Value, key, strings.Join(names, ", "))
 		case lines[name] != 0:

@@ -52,7 +52,7 @@ func Parse(name string, text []byte) (*skepv1.ApplyPolicyRequest, error) {
 	if req.Policy, errs = f.policy(); len(errs) == 0 {
 		errs = flatten(swarmpolicy.Normalize(req.GetPolicy(), new(skepv1.SwarmPolicy)))
 	}
-	for _, err := range errs {
+	for _, err := range errs[:min(len(errs), maxSought)] {
 		d.refuse(lineOf(top, err), "%v", err)
 	}
 	return req, d.err()

@@ -33,7 +33,7 @@ func (p *project) newest() *dockerContainer {
 // load reads the project's files: those in the options, or else those with which its newest container was created.
 // Compose does not record the active profiles, so it enables those of the given services.
 func (p *project) load(ctx context.Context, o compose.Options, services []string) error {
-	o.Name, o.Services = p.name, services
+	o.Name, o.Services, o.Partial = p.name, services, true
 	if len(o.Files) == 0 {
 		files, envFiles, err := p.newest().inputFiles()
 		if err != nil {

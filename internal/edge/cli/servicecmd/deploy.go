@@ -216,6 +216,7 @@ func addJobFlags(c *cobra.Command, o *deployOptions) {
 // checks that the daemon is a manager. Without one it still reads the files, since their errors are reported first.
 func (r *deployRun) loadStack(ctx context.Context, o compose.Options) (stack *compose.Stack, unreachable, err error) {
 	a := r.a
+	o.Partial = len(r.o.Only)+len(r.o.Except) > 0
 	d, unreachable := a.ConnectSwarm(ctx)
 	if unreachable != nil {
 		stack, err = compose.Load(ctx, o)

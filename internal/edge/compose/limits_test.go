@@ -1,0 +1,84 @@
+package compose
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+// numbered repeats a format with the numbers from 1 to n, and their predecessors as the second argument.
+func numbered(n int, format string) string {
+	var text strings.Builder
+	for i := range n {
+		fmt.Fprintf(&text, format, i+1, i)
+	}
+	return text.String()
+}
+
+// Nothing decodes files beyond a limit: they are refused before the name of their stack is known.
+func TestLimits(t *testing.T) {
+	const web = "services: {web: {image: x}}\n"
+	services := func(from string, n int) string { return "services:\n" + numbered(n, "  "+from+"%[1]d: {image: x}\n") }
+	for name, c := range map[string]struct{ file, other, env, want string }{
+		"values":   {file: services("s", 50_000), want: "the file has more than 100000 values"},
+		"services": {file: services("s", 1001), want: "the stack has 1001 services, and a deployment can have 1000"},
+		"included services": {
+			file: "include: [other.yaml]\n" + services("s", 600), other: services("t", 600), want: "the stack has 1200 services",
+		},
+		"extended volumes": {
+			file: "x-a: &a {extends: {file: other.yaml, service: web}}\nservices: {web: {<<: *a}}", want: "other.yaml: line 3: the file has more",
+			other: web + "volumes:\n" + numbered(100_000, "  v%[1]d:\n"),
+		},
+		"repeated keys": {file: web + strings.Repeat("name: a\n", 50_000), want: `line 3: mapping key "name" already defined at line 2`},
+		"aliases":       {file: web + "x-0: &a0 a\n" + numbered(40, "x-%d: &a%[1]d [*a%d, *a%[2]d]\n"), want: "aliases expand the file"},
+		"merges": {
+			file: web + "x-0: &a0 {}\n" + numbered(40, "x-%d: &a%[1]d {a: {<<: *a%d}, b: {<<: *a%[2]d}}\n"), want: "aliases expand the file",
+		},
+		"long aliases": {
+			file: web + "x-a: &a " + strings.Repeat("a", 1<<16) + "\nx-b:\n" + strings.Repeat("- *a\n", 5000), want: "aliases expand the file",
+		},
+		"deep aliases": {file: web + "x-0: &a0 a\n" + numbered(70, "x-%d: &a%[1]d [*a%d]\n"), want: "nested more than 64 levels"},
+		"cycle":        {file: "services: &a {<<: *a}", want: "inside its own anchor"},
+		"ports": {
+			file: "services:\n" + numbered(8, "  s%[1]d: {ports: ['1-65535:1-65535/udp']}\n"), want: "services.s8.ports: the stack has more",
+		},
+		"variables": {file: web, env: "A0=a\n" + numbered(40, "A%d=$A%d${A%[2]d}\n"), want: ".env: line 24: references to variables expand"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for file, text := range map[string]string{"compose.yaml": c.file, "other.yaml": c.other, ".env": c.env} {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, err := Load(t.Context(), Options{Files: []string{filepath.Join(dir, "compose.yaml")}, Stored: func(string) (Stored, error) {
+				t.Fatal("the files were decoded")
+				return Stored{}, nil
+			}})
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got %v, want %s", err, c.want)
+			}
+		})
+	}
+}
+
+func TestWithinLimits(t *testing.T) {
+	many := "services:\n" + numbered(1001, "  s%[1]d: {image: x}\n")
+	for name, c := range map[string]struct {
+		file string
+		o    Options
+	}{
+		"selected services": {many, Options{Partial: true}},
+		"profiles":          {file: many + "  debug: {profiles: [debug]}\n"},
+		"chain of merges":   {file: "services:\n  s0: &a0 {image: x}\n" + numbered(999, "  s%d: &a%[1]d {<<: *a%d}\n")},
+		"environment":       {file: "services:\n  web:\n    environment:\n" + numbered(20_000, "      V%[1]d: a\n")},
+	} {
+		if err := checkFiles(c.o, []types.ConfigFile{{Content: []byte(c.file)}}, ""); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
