@@ -126,6 +126,23 @@ func TestCostOfStackDoesNotDependOnOthers(t *testing.T) {
 	}
 }
 
+// Each further decoding of the records of volumes, routes or rollouts shows as allocations.
+func TestAllocationsPerService(t *testing.T) {
+	const services = 1000
+	s := grown(t, services/50)
+	for name, c := range map[string]struct {
+		read func()
+		most float64
+	}{
+		"status": {func() { insight.Overview(t.Context(), s, fixture.Members{}, nil) }, 54},
+		"ls":     {func() { summarize(t.Context(), s, "") }, 41},
+	} {
+		if got := testing.AllocsPerRun(1, c.read) / services; got > c.most {
+			t.Errorf("%s: %.1f allocations for each service, want at most %v", name, got, c.most)
+		}
+	}
+}
+
 // BenchmarkLists measures the responses among 10,000 services, with their encoding.
 func BenchmarkLists(b *testing.B) {
 	s := grown(b, 200)

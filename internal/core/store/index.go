@@ -196,6 +196,6 @@ func (s *Snapshot) WithIDPrefix(table model.Table, prefix string) iter.Seq[model
 
 // SortByID sorts records of one table in place, and returns them without duplicates.
 func SortByID[T model.Object](list []T) []T {
-	slices.SortFunc(list, func(a, b T) int { return strings.Compare(a.GetId(), b.GetId()) })
+	SortBy(list, T.GetId, strings.Compare)
 	return slices.CompactFunc(list, func(a, b T) bool { return a.GetId() == b.GetId() })
 }

@@ -34,11 +34,16 @@ type Tenancy struct {
 	Stacks []string
 	// Teams are the teams by the keys of their stacks.
 	Teams map[string]*skepv1.Team
+	// Hosts are the grants of host names, by their hosts.
+	Hosts map[string][]*skepv1.HostGrant
 }
 
 // NewTenancy returns the tenancy for the teams and users of a policy, and for the stacks of further users.
 func NewTenancy(p *skepv1.SwarmPolicy, stacks []string) Tenancy {
-	t := Tenancy{Policy: p, Teams: map[string]*skepv1.Team{}}
+	t := Tenancy{Policy: p, Teams: map[string]*skepv1.Team{}, Hosts: map[string][]*skepv1.HostGrant{}}
+	for _, g := range p.GetHosts() {
+		t.Hosts[g.GetHost()] = append(t.Hosts[g.GetHost()], g)
+	}
 	stacks = slices.Clip(stacks)
 	for _, u := range p.GetUsers() {
 		stacks = append(stacks, u.GetStacks()...)

@@ -18,7 +18,28 @@ import (
 
 // OpenInputs describes the mounts and image tags through which a team can change what a service with host access runs.
 // Each text follows the name of the service.
-func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
+func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) []string {
+	return InputChecker{s: s}.OpenInputs(spec)
+}
+
+// InputChecker finds the open inputs of many services.
+type InputChecker struct {
+	s *store.Snapshot
+	// isClassified is set if all fields of specs are known to have a class, so that no spec needs a search for others.
+	isClassified bool
+}
+
+// NewInputChecker returns an InputChecker for a snapshot.
+func NewInputChecker(s *store.Snapshot) InputChecker {
+	return InputChecker{s, classesOfFields.covers(new(api.ServiceSpec).ProtoReflect().Descriptor())}
+}
+
+// OpenInputs is like the function OpenInputs.
+func (i InputChecker) OpenInputs(spec *api.ServiceSpec) (texts []string) {
+	s, access := i.s, HostAccess
+	if i.isClassified {
+		access = classifiedAccess
+	}
 	owners, c := teams.Of(s), spec.GetTask().GetContainer()
 	if len(owners.Stacks()) == 0 && len(owners.Policy().GetGrants()) == 0 {
 		return nil
@@ -40,7 +61,7 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 			"credentials: any user who can push there gets that access. Deploy it with a digest and without the label %s",
 			image, workload.FollowLabel))
 	}
-	if len(texts) == 0 || len(HostAccess(spec, AllowanceOf(s, users.Scope{}, spec.GetAnnotations().GetName()))) == 0 {
+	if len(texts) == 0 || len(access(spec, AllowanceOf(s, users.Scope{}, spec.GetAnnotations().GetName()))) == 0 {
 		return nil
 	}
 	return texts

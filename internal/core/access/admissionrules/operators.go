@@ -41,6 +41,19 @@ func (c classes) unclassified(m protoreflect.Message) []string {
 	return fields
 }
 
+// covers reports whether unclassified finds nothing in any message of a type.
+func (c classes) covers(message protoreflect.MessageDescriptor) bool {
+	for i := range message.Fields().Len() {
+		f := message.Fields().Get(i)
+		class := c[string(f.FullName())]
+		isSearched := class != AdminOnly && hasFields(f)
+		if class == Unclassified || isSearched && !c.covers(f.Message()) {
+			return false
+		}
+	}
+	return true
+}
+
 // hasFields reports whether the fields nested in f need entries of their own: f is a message, and not a well-known
 // type such as a duration.
 func hasFields(f protoreflect.FieldDescriptor) bool {
@@ -50,6 +63,15 @@ func hasFields(f protoreflect.FieldDescriptor) bool {
 // HostAccess lists the settings that give a service's tasks access to their hosts, beyond what an operator is allowed.
 // It is empty for most services.
 func HostAccess(spec *api.ServiceSpec, allowed Allowance) []string {
+	by := classifiedAccess(spec, allowed)
+	for _, field := range UnclassifiedFields(spec) {
+		by = append(by, "the setting "+field)
+	}
+	return by
+}
+
+// classifiedAccess is HostAccess without the fields that have no class.
+func classifiedAccess(spec *api.ServiceSpec, allowed Allowance) []string {
 	var by []string
 	c := spec.GetTask().GetContainer()
 	for _, m := range c.GetMounts() {
@@ -83,9 +105,6 @@ func HostAccess(spec *api.ServiceSpec, allowed Allowance) []string {
 	by = append(by, reachingLabels(spec)...)
 	if spec.GetTask().GetContainer() == nil && spec.GetTask().GetRuntime() != nil {
 		by = append(by, "a runtime other than containers")
-	}
-	for _, field := range UnclassifiedFields(spec) {
-		by = append(by, "the setting "+field)
 	}
 	return by
 }

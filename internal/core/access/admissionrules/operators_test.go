@@ -56,6 +56,12 @@ func TestHostAccess(t *testing.T) {
 	if got := (classes{}).unclassified(onHost.ProtoReflect()); !slices.Equal(got, []string{"task"}) {
 		t.Errorf("without decisions an operator may set all but %v", got)
 	}
+	fields, message := fieldClasses(), onHost.ProtoReflect().Descriptor()
+	coveredAll := fields.covers(message)
+	delete(fields, string(new(api.Mount).ProtoReflect().Descriptor().Fields().Get(0).FullName()))
+	if !coveredAll || fields.covers(message) {
+		t.Error("covers must hold only if each nested field has a class")
+	}
 	old := spec(func(c *api.ContainerSpec) { c.CapabilityAdd = []string{"ALL"} })
 	old.Mode = &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}}
 	scaled := model.Clone(old)

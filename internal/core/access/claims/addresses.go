@@ -68,7 +68,7 @@ func (c Claim) covering(o Claim) Claim {
 func (t *Table) specAddresses(service *api.Service, spec *api.ServiceSpec) (list []Claim) {
 	var networks []*api.Network
 	for _, a := range model.NetworksOf(spec) {
-		if n := t.s.Network(a.GetTarget()); netspec.Shared(n) && !slices.Contains(networks, n) {
+		if n := t.sharedNetwork(a.GetTarget()); n != nil && !slices.Contains(networks, n) {
 			networks = append(networks, n)
 			for _, address := range a.GetAddresses() {
 				list = append(list, Claim{Kind: FixedAddress, Name: address, Holder: service, Network: n})
@@ -91,6 +91,17 @@ func (t *Table) specAddresses(service *api.Service, spec *api.ServiceSpec) (list
 		list = append(list, c)
 	}
 	return list
+}
+
+// sharedNetwork returns the network with an ID if it is shared, and otherwise nil.
+func (t *Table) sharedNetwork(id string) *api.Network {
+	if _, known := t.shared[id]; !known {
+		t.shared[id] = nil
+		if n := t.s.Network(id); netspec.Shared(n) {
+			t.shared[id] = n
+		}
+	}
+	return t.shared[id]
 }
 
 // surge returns how many new tasks an update or a rollback may have beside the old ones.

@@ -83,6 +83,8 @@ type Table struct {
 	ownShares map[string]map[string]*ownShare
 	// addressClaims are the results of storedAddresses that are not empty.
 	addressClaims map[*api.Service][]Claim
+	// shared are the results of sharedNetwork, by ID.
+	shared map[string]*api.Network
 }
 
 // Of returns the table of a snapshot.
@@ -90,6 +92,7 @@ func Of(s *store.Snapshot) *Table {
 	return &Table{
 		s: s.Whole(), owners: teams.Of(s),
 		usages: map[string]*usage{}, ownShares: map[string]map[string]*ownShare{}, addressClaims: map[*api.Service][]Claim{},
+		shared: map[string]*api.Network{},
 	}
 }
 

@@ -56,6 +56,9 @@ func Concerns(e model.Event) bool {
 // It must not be modified.
 func (o Owners) Policy() *skepv1.SwarmPolicy { return o.known.Policy }
 
+// HostGrants returns the grants whose host is exactly the given name or wildcard. They must not be modified.
+func (o Owners) HostGrants(host string) []*skepv1.HostGrant { return o.known.Hosts[host] }
+
 // Stacks returns the keys of the known stacks, sorted. It is empty in a swarm without teams and scoped users, and
 // must not be modified.
 func (o Owners) Stacks() []string { return o.known.Stacks }

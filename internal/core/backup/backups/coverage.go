@@ -47,21 +47,25 @@ func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 	if !HasOwn(s, &api.Service{Spec: spec}) {
 		return nil
 	}
-	return gaps(s, spec)
+	return gaps(s, spec, volumes.List(s, spec.GetAnnotations().GetName()))
 }
 
 // gaps returns the gaps that backups of a spec would have. Only its node knows that a volume has driver options: it
-// shows when a task has started on a volume that the slot's record lacks.
-func gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
+// shows when a task has started on a volume that the slot's record lacks. records are those of all its slots.
+func gaps(s *store.Snapshot, spec *api.ServiceSpec, records []*skepv1.SlotVolumes) []Gap {
 	name, c := spec.GetAnnotations().GetName(), selectionOf(spec, nil)
 	id, labels := s.IDByName(model.Services, name), c.labels
 	if id == "" || !volumes.Tracked(spec) {
 		return nil
 	}
 	var gaps []Gap
+	bySlot := map[uint64]*skepv1.SlotVolumes{}
+	for _, record := range records {
+		bySlot[record.GetSlot()] = record
+	}
 	started := lastStarted(slices.Collect(s.TasksByService(id)))
 	for _, slot := range slices.Sorted(maps.Keys(started)) {
-		task, record := started[slot], volumes.Find(s, name, slot)
+		task, record := started[slot], bySlot[slot]
 		if n, mounted := s.Node(task.GetNodeId()), localSources(task.GetSpec()); model.Foreign(n.GetDescription()) && len(mounted) > 0 {
 			gaps = append(gaps, Gap{Slot: &skepv1.Slot{Service: name, Slot: slot}, Sources: mounted, Node: model.NodeName(n), Engine: true})
 			continue

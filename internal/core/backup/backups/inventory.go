@@ -25,6 +25,7 @@ import (
 // speaks of coverage reads it. Its methods return only what is within the scope of its snapshot.
 type Inventory struct {
 	scoped, s *store.Snapshot
+	records   volumes.Reader
 	targets   []*skepv1.BackupTarget
 	all       *skepv1.BackupTarget
 
@@ -73,8 +74,11 @@ func (u *use) uncover(reason, remedy string) {
 }
 
 // Take returns the inventory of a snapshot. It reads all services.
-func Take(s *store.Snapshot) *Inventory {
-	inv := &Inventory{scoped: s, s: s.Whole(), targets: Targets(s), all: AllTarget(s), stored: map[location]*Slot{}}
+func Take(s *store.Snapshot) *Inventory { return TakeWith(s, volumes.NewReader(s)) }
+
+// TakeWith is Take for a caller that has a reader of the same snapshot.
+func TakeWith(s *store.Snapshot, records volumes.Reader) *Inventory {
+	inv := &Inventory{scoped: s, s: s.Whole(), records: records, targets: Targets(s), all: AllTarget(s), stored: map[location]*Slot{}}
 	var services []*api.Service
 	for service := range inv.s.Services() {
 		a := service.GetSpec().GetAnnotations()
@@ -83,7 +87,7 @@ func Take(s *store.Snapshot) *Inventory {
 			services = append(services, service)
 		}
 	}
-	slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
+	store.SortBy(services, func(v *api.Service) string { return model.NameOf(v) }, strings.Compare)
 	usesOf := map[*api.Service][]*use{}
 	for _, service := range services {
 		inv.addUses(service)
@@ -123,17 +127,17 @@ func (inv *Inventory) addUses(service *api.Service) {
 	c.isInCopy = !c.asksForBackups() && stackcopies.OfService(inv.s, service.GetSpec()) != nil
 	var records []*skepv1.SlotVolumes
 	if volumespec.HasNodeVolume(service.GetSpec().GetTask()) {
-		records = slices.DeleteFunc(volumes.List(inv.s, model.NameOf(service)), func(r *skepv1.SlotVolumes) bool {
-			return volumes.Surplus(inv.s, r)
-		})
+		records = inv.records.List(model.NameOf(service))
 	}
+	found := gaps(inv.s, service.GetSpec(), records)
+	records = slices.DeleteFunc(records, func(r *skepv1.SlotVolumes) bool { return volumes.Surplus(inv.s, r) })
 	for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
 		u := use{Place: c.place(m, inv.targets), selection: c, owner: service, mount: m}
 		u.isAsked = inv.all != nil || c.ownStores(u.Place, m)
 		switch {
 		case u.Place == nil:
 		case u.GetKind() == skepv1.Place_VOLUME:
-			inv.addVolume(u, records)
+			inv.addVolume(u, records, found)
 		case u.GetKind() == skepv1.Place_DIRECTORY:
 			inv.addDirectory(&u)
 		default:
@@ -143,7 +147,7 @@ func (inv *Inventory) addUses(service *api.Service) {
 }
 
 // addVolume adds a use for each copy of a volume that the slots of a service have.
-func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
+func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes, gaps []Gap) {
 	var added []location
 	var unstarted []*use
 	for _, record := range records {
@@ -169,7 +173,7 @@ func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
 		}
 		inv.uses = append(inv.uses, &u)
 	}
-	for _, gap := range gaps(inv.s, template.spec) {
+	for _, gap := range gaps {
 		if slices.Contains(gap.Sources, template.mount.GetSource()) {
 			inv.addGap(template, gap)
 			return
@@ -200,10 +204,8 @@ func (inv *Inventory) addGap(u use, gap Gap) {
 func (inv *Inventory) isHome(at location) bool {
 	if inv.homes == nil {
 		inv.homes, inv.hasHome = map[location]bool{}, map[string]bool{}
-		for _, c := range volumes.CopiesOf(inv.s, nil) {
-			if c.GetRole() == skepv1.ListedCopy_HOME {
-				inv.homes[location{c.GetNodeId(), c.GetVolume()}], inv.hasHome[c.GetVolume()] = true, true
-			}
+		for nodeID, volume := range inv.records.Homes() {
+			inv.homes[location{nodeID, volume}], inv.hasHome[volume] = true, true
 		}
 	}
 	return inv.homes[at]

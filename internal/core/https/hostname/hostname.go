@@ -28,7 +28,7 @@ const WildcardPrefix = "*."
 // final dot. It may begin with "*.".
 func Parse(text string) (string, error) {
 	given, wild := strings.CutPrefix(strings.TrimSuffix(text, "."), WildcardPrefix)
-	name, err := idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(given)
+	name, err := toASCII(given)
 	switch {
 	case text == "":
 		return "", errors.New("the host name is missing")
@@ -46,7 +46,22 @@ func Parse(text string) (string, error) {
 	return name, nil
 }
 
+// maxLabel is the length of the longest label of a DNS name.
+const maxLabel = 63
+
+// toASCII normalizes a name. It leaves empty labels to plainHost.
+func toASCII(name string) (string, error) {
+	isOther := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-' && r != '.' }
+	if isNormal := len(name) <= maxLabel && !strings.ContainsFunc(name, isOther) && !strings.Contains(name, "xn--"); isNormal {
+		return name, nil
+	}
+	return idna.New(idna.MapForLookup(), idna.BidiRule(), idna.VerifyDNSLength(true), idna.CheckHyphens(false)).ToASCII(name)
+}
+
 func isAddress(host string) bool {
+	if isName := !strings.Contains(host, ":") && strings.ContainsFunc(host, unicode.IsLetter); isName { // saves an error
+		return false
+	}
 	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	return err == nil
 }

@@ -114,12 +114,11 @@ func CheckGrants(owners teams.Owners) error {
 
 // granted reports whether a host is granted to the service with a name, and whether it is granted at all.
 func granted(owners teams.Owners, service, host string) (own, taken bool) {
-	for _, g := range owners.Policy().GetHosts() {
-		if Covers(g.GetHost(), host) {
-			own, taken = own || owners.Grants(Grantee(g), service), true
-		}
+	covering := slices.Clone(owners.HostGrants(host))
+	for _, domain, more := strings.Cut(host, "."); more; _, domain, more = strings.Cut(domain, ".") {
+		covering = append(covering, owners.HostGrants(wildcard+domain)...)
 	}
-	return own, taken
+	return slices.ContainsFunc(covering, func(g *skepv1.HostGrant) bool { return owners.Grants(Grantee(g), service) }), len(covering) > 0
 }
 
 // checkGrant returns why the service with a name may not use a host, or nil. A service of a team or of a scoped user
@@ -143,11 +142,8 @@ func checkGrant(owners teams.Owners, service, host string) error {
 		host, teams.Describe(team, stackname.Key(stack)), flag)
 }
 
-// weeklyLimit returns the highest limit in the grants for the service with a name, or zero if it has no tenant.
+// weeklyLimit returns the highest limit in the grants for the service with a name, which has a tenant.
 func weeklyLimit(owners teams.Owners, service string) int {
-	if owners.Tenant(service) == "" {
-		return 0
-	}
 	var limit uint32
 	for _, g := range owners.Policy().GetHosts() {
 		if g.GetNewPerWeek() > limit && owners.Grants(Grantee(g), service) {

@@ -57,21 +57,25 @@ func ServedHostOf(s *store.Snapshot, host string) ServedHost {
 
 // ServedHostsOf returns the hosts of some sites, sorted. If services share a host, one's own certificate serves all.
 func ServedHostsOf(s *store.Snapshot, sites []Site) []ServedHost {
-	owners, byHost := teams.Of(s), make(map[string]ServedHost, len(sites))
+	owners, byHost := teams.Of(s), make(map[string]*ServedHost, len(sites))
 	for _, site := range sites {
+		limit := 0
+		if site.Tenant != "" {
+			limit = weeklyLimit(owners, site.Name())
+		}
 		for _, host := range site.Hosts() {
 			whole := slices.ContainsFunc(site.Routes, func(r *skepv1.Route) bool { return Address(r) == host })
 			if known, ok := byHost[host]; !ok || known.Secret == nil && site.Certificate != "" || known.Own == "" && whole {
-				byHost[host] = ServedHost{
+				byHost[host] = &ServedHost{
 					Host: host, Service: site.Name(), Own: site.Certificate, Secret: site.CertificateSecret,
-					Tenant: owners.Tenant(site.Name()), WeeklyLimit: weeklyLimit(owners, site.Name()),
+					Tenant: site.Tenant, WeeklyLimit: limit,
 				}
 			}
 		}
 	}
 	list := slices.Grow([]ServedHost(nil), len(byHost))
 	for _, host := range slices.Sorted(maps.Keys(byHost)) {
-		list = append(list, byHost[host])
+		list = append(list, *byHost[host])
 	}
 	return list
 }

@@ -71,7 +71,7 @@ func Sites(s *store.Snapshot) []Site {
 // evaluateAll returns the sites of services, sorted by name. They must include all that share a host with one of them.
 func evaluateAll(s *store.Snapshot, services []*api.Service) []Site {
 	sites := evaluate(s, byPrecedence(services))
-	slices.SortFunc(sites, func(a, b Site) int { return cmp.Compare(a.Name(), b.Name()) })
+	store.SortBy(sites, Site.Name, strings.Compare)
 	return sites
 }
 
@@ -142,14 +142,20 @@ func sharing(s *store.Snapshot, hosts []string) ([]*api.Service, []string) {
 
 // byPrecedence sorts services in place, and returns them.
 func byPrecedence(list []*api.Service) []*api.Service {
-	rank := func(v *api.Service) int {
-		if rollout.ShowsRollback(v) {
-			return 1
-		}
-		return 0
+	type precedence struct {
+		rank  int
+		since time.Time
+		id    string
 	}
-	slices.SortFunc(list, func(a, b *api.Service) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), routedSince(a).Compare(routedSince(b)), cmp.Compare(a.GetId(), b.GetId()))
+	precedenceOf := func(v *api.Service) precedence {
+		p := precedence{since: routedSince(v), id: v.GetId()}
+		if rollout.ShowsRollback(v) {
+			p.rank = 1
+		}
+		return p
+	}
+	store.SortBy(list, precedenceOf, func(a, b precedence) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), a.since.Compare(b.since), cmp.Compare(a.id, b.id))
 	})
 	return list
 }

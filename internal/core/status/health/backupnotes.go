@@ -21,7 +21,7 @@ import (
 // inventory returns the inventory of the state.
 func (e *evaluation) inventory() *backups.Inventory {
 	if e.places == nil {
-		e.places, e.runningBackups = backups.Take(e.State), backups.InProgress(e.State)
+		e.places, e.runningBackups = backups.TakeWith(e.State, e.volumeRecords), backups.InProgress(e.State)
 	}
 	return e.places
 }

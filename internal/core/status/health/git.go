@@ -55,7 +55,7 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 
 // variableProblems reports the stacks whose next commit would be deployed with variables that have failed.
 func variableProblems(e *evaluation) (list []*skepv1.Problem) {
-	for _, r := range e.gitRecords() {
+	for _, r := range e.gitRecords {
 		stack := r.GetSource().GetStack()
 		failed := gitsource.FailedVariablesOf(e.State, stack)
 		if len(failed.Names) == 0 {

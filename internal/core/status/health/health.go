@@ -124,16 +124,19 @@ type evaluation struct {
 	services []*service                // by name
 	judged   map[*api.Service]*service // the same, by record
 	labeled  map[string][]*service     // the same, by each of Skep's labels that they have
+	stacks   []string                  // those of the services, sorted
 	sites    []routes.Site
 	volumes  volumes.Survey
 	binds    []hostdirs.Finding
 	specs    orch.DirtyCache
 
+	gitRecords []*skepv1.GitRecord // those of the stacks
+
+	volumeRecords  volumes.Reader
 	places         *backups.Inventory // see inventory
 	runningBackups []*skepv1.BackupStatus
 
 	unreadyNodes []*api.Node // see unready
-	stackNames   []string    // see stacks
 
 	nodeDown map[string]*skepv1.Problem // the problem of each node that is down, by node ID
 	needs    map[*skepv1.Problem]string // the ID of the node whose loss would explain a problem
@@ -143,6 +146,7 @@ type evaluation struct {
 func newEvaluation(in Input, now time.Time) *evaluation {
 	return &evaluation{
 		Input: in, now: now, nodeDown: map[string]*skepv1.Problem{}, needs: map[*skepv1.Problem]string{}, advice: map[*skepv1.Problem]advice{},
+		volumeRecords: volumes.NewReader(in.State),
 	}
 }
 
@@ -200,6 +204,7 @@ func (e *evaluation) problems() []*skepv1.Problem {
 }
 
 func (e *evaluation) overviews() (list []*skepv1.ServiceOverview) {
+	list = slices.Grow(list, len(e.services))
 	for _, v := range e.services {
 		list = append(list, v.ServiceOverview)
 	}

@@ -25,7 +25,7 @@ func leftServiceNotes(e *evaluation) []*skepv1.Problem {
 }
 
 func (e *evaluation) leftServices(t Type, areProblems bool, format string) (list []*skepv1.Problem) {
-	for _, r := range e.gitRecords() {
+	for _, r := range e.gitRecords {
 		var names []string
 		for _, l := range gitsource.Left(e.State, r) {
 			if service := e.State.Service(l.GetId()); (l.GetWasRemoved() && keepsRunning(service.GetSpec())) == areProblems {
@@ -45,9 +45,9 @@ func (e *evaluation) leftServices(t Type, areProblems bool, format string) (list
 	return list
 }
 
-// gitRecords returns the git connections of the stacks whose services the evaluation has read.
-func (e *evaluation) gitRecords() (list []*skepv1.GitRecord) {
-	for _, stack := range e.stacks() {
+// readGitRecords returns the git connections of the stacks whose services the evaluation has read.
+func (e *evaluation) readGitRecords() (list []*skepv1.GitRecord) {
+	for _, stack := range e.stacks {
 		if r := gitsource.Records().Get(e.State, stack); r != nil {
 			list = append(list, r)
 		}

@@ -16,7 +16,7 @@ import (
 
 // migrationProblems reports the migrations whose changes a restore, a revert or a failover has taken from the data.
 func migrationProblems(e *evaluation) (list []*skepv1.Problem) {
-	for _, stack := range e.stacks() {
+	for _, stack := range e.stacks {
 		for _, m := range reruns.MissingIn(e.State, stack) {
 			name := model.NameOf(m.Migration)
 			p := &skepv1.Problem{

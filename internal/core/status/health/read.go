@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/volumes"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // This file reads the services for the sources of problems. The records of a large swarm do not fit the CPU's caches, so
@@ -33,18 +35,24 @@ type specFacts struct {
 // read judges some services, and reads their routes and their data.
 func (e *evaluation) read(records []*api.Service) {
 	e.judged, e.labeled = make(map[*api.Service]*service, len(records)), map[string][]*service{}
-	checker, table := new(labels.Checker), claims.Of(e.State)
+	e.services = make([]*service, 0, len(records))
+	checker, table, inputs := new(labels.Checker), claims.Of(e.State), admissionrules.NewInputChecker(e.State)
+	stacks := map[string]bool{}
 	for _, record := range records {
 		v := e.service(record)
-		v.facts = e.factsOf(v.record, checker, table)
+		v.facts = e.factsOf(v.record, checker, table, inputs)
 		e.services, e.judged[record] = append(e.services, v), v
+		stacks[stackname.FromLabel(v.record.GetSpec().GetAnnotations())] = true
 		for key := range v.record.GetSpec().GetAnnotations().GetLabels() {
 			if strings.HasPrefix(key, "skep.") {
 				e.labeled[key] = append(e.labeled[key], v)
 			}
 		}
 	}
-	slices.SortFunc(e.services, compareNames)
+	delete(stacks, "")
+	e.stacks = slices.Sorted(maps.Keys(stacks))
+	e.gitRecords = e.readGitRecords()
+	store.SortBy(e.services, (*service).GetName, strings.Compare)
 	mayHaveBoundData := func(v *service) bool {
 		return v.facts.hasBinds && len(hostdirs.Binds(v.record.GetSpec().GetTask())) > 0
 	}
@@ -56,9 +64,12 @@ func (e *evaluation) read(records []*api.Service) {
 	} else {
 		e.sites, e.volumes = routes.Sites(e.State), volumes.SurveyAll(e.State)
 	}
+	e.volumeRecords = e.volumes.Reader()
 }
 
-func (e *evaluation) factsOf(record *api.Service, checker *labels.Checker, table *claims.Table) specFacts {
+func (e *evaluation) factsOf(
+	record *api.Service, checker *labels.Checker, table *claims.Table, inputs admissionrules.InputChecker,
+) specFacts {
 	spec := record.GetSpec()
 	isBind := func(m *api.Mount) bool { return m.GetType() == api.Mount_BIND }
 	f := specFacts{
@@ -70,23 +81,9 @@ func (e *evaluation) factsOf(record *api.Service, checker *labels.Checker, table
 	}
 	f.conflicts = table.Conflicts(record)
 	if !e.State.Scoped() {
-		f.openInputs = admissionrules.OpenInputs(e.State, spec)
+		f.openInputs = inputs.OpenInputs(spec)
 	}
 	return f
-}
-
-// stacks returns the names of the stacks of the services, sorted.
-func (e *evaluation) stacks() []string {
-	if e.stackNames == nil {
-		for _, v := range e.services {
-			if stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations()); stack != "" {
-				e.stackNames = append(e.stackNames, stack)
-			}
-		}
-		slices.Sort(e.stackNames)
-		e.stackNames = slices.Compact(e.stackNames)
-	}
-	return e.stackNames
 }
 
 // withLabel returns the services that have one of Skep's labels, by name.

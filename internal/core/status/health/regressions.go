@@ -133,7 +133,7 @@ func (e *evaluation) isDeployedAgainBy(d *skepv1.DeploymentSummary, at time.Time
 
 // regressionProblems reports the deployments whose regression lasts.
 func regressionProblems(e *evaluation) (list []*skepv1.Problem) {
-	for _, stack := range e.stacks() {
+	for _, stack := range e.stacks {
 		written := timeOf(deployments.Histories().Resource(e.State, stack).GetMeta().GetUpdatedAt())
 		if e.now.Sub(written) > deployments.QuietPeriod { // which saves decoding it
 			continue

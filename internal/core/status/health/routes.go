@@ -35,14 +35,15 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		}
 		commands[name] = "skep explain " + routes.URL(settings, site.Routes[0])
 		v := e.service(site.Service)
-		inMaintenance := maintenance.IsOn(e.State, site.Stack) // its visitors then need neither a task nor a sign-in
-		lacksTask := v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && !inMaintenance
+		// Its visitors then need neither a task nor a sign-in.
+		inMaintenance := func() bool { return maintenance.IsOn(e.State, site.Stack) }
+		lacksTask := v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && !inMaintenance()
 		if since := cmp.Or(timeOf(v.GetShortSince()), changed); lacksTask && e.lasted(since, Grace) {
 			empty.Add(routes.URL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
 			lostNode[name] = v.down.GetId()
 		}
 		switch f := e.authFault(site); {
-		case f.text == "" || inMaintenance || !e.lasted(f.since, Grace):
+		case f.text == "" || inMaintenance() || !e.lasted(f.since, Grace):
 		case f.missing:
 			noServer.Add(f.text, name, time.Time{}) // the state does not record when the server was removed
 		default:

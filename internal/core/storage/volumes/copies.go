@@ -32,14 +32,23 @@ func CopiesOf(s *store.Snapshot, match func(service string) bool) (list []*skepv
 		}
 		start := len(list)
 		for _, c := range r.GetCopies() {
-			isFormerPin := isPin(r.GetName()) && !anyOn(r, c, func(u *consumer) bool { return !u.GetUnmounted() })
-			if !c.GetExternal() && !isFormerPin {
+			if isListed(r, c) {
 				list = append(list, rs.listed(s, r, c))
 			}
 		}
 		slices.SortFunc(list[start:], compareCopies)
 	}
 	return list
+}
+
+// isListed reports whether users see a copy.
+func isListed(r *record, c *nodeCopy) bool {
+	isFormerPin := isPin(r.GetName()) && !anyOn(r, c, func(u *consumer) bool { return !u.GetUnmounted() })
+	return !c.GetExternal() && !isFormerPin
+}
+
+func isListedAsHome(r *record, c *nodeCopy) bool {
+	return c == homeOf(r) || !mayHaveHome(r) && written(r, c)
 }
 
 func compareCopies(a, b *skepv1.ListedCopy) int {
@@ -76,7 +85,7 @@ func (rs *recordSet) listed(s *store.Snapshot, r *record, c *nodeCopy) *skepv1.L
 
 func (rs *recordSet) roleOf(r *record, c *nodeCopy) skepv1.ListedCopy_Role {
 	switch {
-	case c == homeOf(r), !mayHaveHome(r) && written(r, c):
+	case isListedAsHome(r, c):
 		return skepv1.ListedCopy_HOME
 	case anyOn(r, c, func(u *consumer) bool { return keepsCopy(u) || rs.hasTask(u) }), len(rs.tasksOn(c)) > 0:
 		return skepv1.ListedCopy_SEPARATE

@@ -75,15 +75,17 @@ func NamesIn(resource *api.Resource) []string {
 // recordSet holds the records that one operation has read, whatever the snapshot's scope. Its records may be edited.
 type recordSet struct {
 	s *store.Snapshot
-	// loaded are the records by name, and stored what they were.
-	loaded, stored map[string]*record
+	// loaded are the records by name, and stored the resources that they were decoded from.
+	loaded map[string]*record
+	stored map[string]*api.Resource
+	hasAll bool
 	// primary has the stored primary slots that have been read, by service. newPrimary is one to store, or nil.
 	primary    map[string]uint64
 	newPrimary *skepv1.Slot
 }
 
 func open(s *store.Snapshot) *recordSet {
-	return &recordSet{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}, primary: map[string]uint64{}}
+	return &recordSet{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*api.Resource{}, primary: map[string]uint64{}}
 }
 
 // get returns the record with a name, which is empty if there is none.
@@ -91,11 +93,11 @@ func (rs *recordSet) get(name string) *record {
 	if r := rs.loaded[name]; r != nil {
 		return r
 	}
-	return rs.load(cmp.Or(records().Get(rs.s, keyOf(name)), &record{Name: name}))
+	stored := records().Resource(rs.s, keyOf(name))
+	return rs.load(cmp.Or(records().Decode(stored), &record{Name: name}), stored)
 }
 
-func (rs *recordSet) load(stored *record) *record {
-	r := proto.CloneOf(stored)
+func (rs *recordSet) load(r *record, stored *api.Resource) *record {
 	rs.loaded[r.GetName()], rs.stored[r.GetName()] = r, stored
 	for _, u := range r.GetUsers() {
 		rs.refresh(r, u)
@@ -125,16 +127,22 @@ func (rs *recordSet) refresh(r *record, u *consumer) {
 
 // all returns all records, by name.
 func (rs *recordSet) all() []*record {
-	for _, stored := range records().List(rs.s, "") {
-		if rs.loaded[stored.GetName()] == nil {
-			rs.load(stored)
+	if rs.hasAll {
+		return rs.sorted()
+	}
+	rs.hasAll = true
+	for stored := range rs.s.Below(records().Kind) {
+		if r := records().Decode(stored); r != nil && rs.loaded[r.GetName()] == nil {
+			rs.load(r, stored)
 		}
 	}
 	return rs.sorted()
 }
 
 func (rs *recordSet) sorted() []*record {
-	return slices.SortedFunc(maps.Values(rs.loaded), func(a, b *record) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	list := slices.Collect(maps.Values(rs.loaded))
+	store.SortBy(list, (*record).GetName, strings.Compare)
+	return list
 }
 
 // use is a consumer with its record.
@@ -148,8 +156,12 @@ type use struct {
 func (u use) current() *nodeCopy { return copyOn(u.record, u.GetNodeId()) }
 
 // uses returns the stored uses of a slot, by the name of the volume.
-func (rs *recordSet) uses(slot Slot) (list []use) {
-	names := indexes().Get(rs.s, slotKey(slot)).GetVolumes()
+func (rs *recordSet) uses(slot Slot) []use {
+	return rs.usesAmong(slot, indexes().Get(rs.s, slotKey(slot)).GetVolumes())
+}
+
+// usesAmong is uses for the names in the slot's index, which it sorts.
+func (rs *recordSet) usesAmong(slot Slot, names []string) (list []use) {
 	slices.Sort(names)
 	for _, name := range names {
 		if u := consumerOf(rs.get(name), slot); u != nil {
@@ -169,10 +181,12 @@ func (rs *recordSet) slots(service string) (list []*skepv1.Slot) {
 
 // sortSlots sorts slots in place by name and number, and returns them without duplicates.
 func sortSlots(list []*skepv1.Slot) []*skepv1.Slot {
-	slices.SortFunc(list, func(a, b *skepv1.Slot) int {
-		return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
-	})
+	slices.SortFunc(list, compareSlots)
 	return slices.CompactFunc(list, func(a, b *skepv1.Slot) bool { return sameSlot(a, b) })
+}
+
+func compareSlots(a, b *skepv1.Slot) int {
+	return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
 }
 
 // ensureConsumer returns a slot as a consumer of a volume, and adds it if it is none.
@@ -192,7 +206,7 @@ func (rs *recordSet) changed() []*record {
 	return slices.DeleteFunc(rs.sorted(), func(r *record) bool {
 		rs.settleHome(r)
 		trim(r)
-		stored := rs.stored[r.GetName()]
+		stored := records().Decode(rs.stored[r.GetName()])
 		return proto.Equal(r, stored) || isEmpty(r) && isEmpty(stored)
 	})
 }

@@ -80,8 +80,7 @@ func Find(s *store.Snapshot, service string, number uint64) *skepv1.SlotVolumes 
 
 // List is Find for all slots of the service with a name, or of all services for "", by name and slot.
 func List(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
-	rs := open(s)
-	return rs.views(s, rs.slots(service))
+	return open(s).list(s, service)
 }
 
 // views describes those of some slots that are within the scope of s, and have used a volume.

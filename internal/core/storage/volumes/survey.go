@@ -23,6 +23,9 @@ func (v Survey) Question(slot Slot) *Question {
 	return v.records.locate(service.GetSpec(), standIn(service, slot.GetSlot())).Question
 }
 
+// Reader returns a Reader that has the records of the survey.
+func (v Survey) Reader() Reader { return Reader{v.records} }
+
 // SurveyAll surveys all volumes, including those of removed services.
 func SurveyAll(s *store.Snapshot) Survey {
 	rs := open(s)
