@@ -3,6 +3,7 @@ package workloads
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -27,7 +28,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/https/routes"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/network/netspec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/status/health"
 )
 
 // The tests in this file measure the figures of `make bench-growth`. docs/benchmarks.md describes the method.
@@ -135,7 +138,7 @@ func (s *grownSwarm) setTeams(t *testing.T, count int) {
 	s.skep(t, "policy", "apply", file)
 }
 
-// grow adds stacks until the swarm has a number of services, and waits until status reports no problem.
+// grow adds stacks until the swarm has a number of services, and waits until they run.
 func (s *grownSwarm) grow(t *testing.T, services int) {
 	t.Helper()
 	s.setTeams(t, services/servicesPerStack/stacksPerTeam)
@@ -153,8 +156,28 @@ func (s *grownSwarm) grow(t *testing.T, services int) {
 	}
 	harness.Eventually(t, 10*time.Minute, "all services run", func() error {
 		time.Sleep(2 * time.Second)
-		return harness.Contains(s.skep(t, "status"), "Nothing is wrong")
+		return s.checkSettled(t.Context())
 	})
+}
+
+// checkSettled fails if a service changes or has a problem. The workers are always behind with their networks, because
+// they have none.
+func (s *grownSwarm) checkSettled(ctx context.Context) error {
+	overview, err := skepclient.New(s.api).Overview(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range overview.GetDetails() {
+		if p.GetCode() != problemcode.NetworkError {
+			return errors.New(p.GetText())
+		}
+	}
+	for _, v := range overview.GetServices() {
+		if v.GetHealth() != health.Healthy && v.GetHealth() != health.Idle {
+			return fmt.Errorf("%s is %s", v.GetName(), v.GetHealth())
+		}
+	}
+	return nil
 }
 
 // createStack creates a network, a secret and five services with two revisions each: two with routes, one with a volume,
