@@ -42,7 +42,7 @@ func parseDotEnv(name string, data []byte, found map[string]string, lookup func(
 	if err != nil {
 		return fmt.Errorf("read env file: %w", err)
 	}
-	if err := checkExpansion(name, data); err != nil {
+	if err := checkExpansion(name, data, found); err != nil {
 		return fmt.Errorf("read env file: %w", err)
 	}
 	parse := func(lookup lookupFunc) (map[string]string, error) {

@@ -16,8 +16,14 @@ import (
 const (
 	// maxDepth is far above the nesting of real files.
 	maxDepth = 64
-	// maxValues is the loader's own limit for one document, which does not count keys or what aliases repeat.
+	// maxSeparators bounds the lines and commas, and so the syntax tree, before it is built.
+	maxSeparators = 500_000
+	// maxValues is also the loader's limit. It does not count keys, or what aliases repeat.
 	maxValues = 100_000
+	// maxKeys bounds the decoder's work: all mappings together may cost as much as one with that many keys.
+	maxKeys = 25_000
+	// maxDefinedServices includes the services that a deployment leaves out.
+	maxDefinedServices = 10_000
 	// maxExpandedNodes and maxExpandedBytes bound what aliases and variables make of a file.
 	maxExpandedNodes = 2_000_000
 	maxExpandedBytes = 256 << 20
@@ -27,20 +33,45 @@ const (
 
 const mergeKey = "<<"
 
-// extent is the size of a YAML node with its aliases expanded.
-type extent struct{ nodes, bytes, depth int }
+// extent is the size of a YAML node with its aliases expanded. keyPairs sums the squares of the mappings' sizes.
+type extent struct{ nodes, bytes, keyPairs, depth int }
 
-// measurer checks one YAML document against the limits, in a time that is linear in its text.
+// add adds a node that is some levels below, and rejects a total beyond the limits.
+func (e *extent) add(other extent, levels, line int) error {
+	*e = extent{e.nodes + other.nodes, e.bytes + other.bytes, e.keyPairs + other.keyPairs, max(e.depth, other.depth+levels)}
+	switch {
+	case e.nodes > maxExpandedNodes || e.bytes > maxExpandedBytes:
+		return fmt.Errorf("line %d: aliases expand the file to more than %d keys and values or %d MiB: use fewer aliases",
+			line, maxExpandedNodes, maxExpandedBytes>>20)
+	case e.keyPairs > maxKeys*maxKeys:
+		return fmt.Errorf("line %d: the mappings of the file are too large: one may have %d keys, and several fewer: "+
+			"split the stack, or move data into configs", line, maxKeys)
+	}
+	return nil
+}
+
+// measurer checks the documents of one file against the limits, in a time that is linear in its text.
 type measurer struct {
 	values  int
 	anchors map[*yaml.Node]extent
-	// hasOptionalServices is set if a profile or a tag may keep services out of a deployment.
-	hasOptionalServices bool
+	file    extent
+}
+
+// addDocument checks the file with one more document.
+func (m *measurer) addDocument(document *yaml.Node) error {
+	e, err := m.measure(document, 0)
+	if err != nil {
+		return err
+	}
+	return m.file.add(e, 0, document.Line)
 }
 
 // measure returns the extent of a node at a depth.
 func (m *measurer) measure(n *yaml.Node, depth int) (extent, error) {
 	total := extent{nodes: 1, bytes: len(n.Value)}
+	if n.Kind == yaml.MappingNode {
+		total.keyPairs = len(n.Content) / 2 * len(n.Content) / 2
+	}
 	if n.Kind == yaml.AliasNode {
 		known, isComplete := m.anchors[n.Alias]
 		if !isComplete {
@@ -63,10 +94,8 @@ func (m *measurer) measure(n *yaml.Node, depth int) (extent, error) {
 		if err != nil {
 			return total, err
 		}
-		total = extent{total.nodes + e.nodes, total.bytes + e.bytes, max(total.depth, e.depth+step)}
-		if total.nodes > maxExpandedNodes || total.bytes > maxExpandedBytes {
-			return total, fmt.Errorf("line %d: aliases expand the file to more than %d keys and values or %d MiB: use fewer aliases",
-				child.Line, maxExpandedNodes, maxExpandedBytes>>20)
+		if err := total.add(e, step, child.Line); err != nil {
+			return total, err
 		}
 	}
 	if n.Anchor != "" {
@@ -77,7 +106,6 @@ func (m *measurer) measure(n *yaml.Node, depth int) (extent, error) {
 
 // count adds the values that a node holds directly, and rejects a repeated key.
 func (m *measurer) count(n *yaml.Node) error {
-	m.hasOptionalServices = m.hasOptionalServices || n.Value == "profiles" || n.Tag == "!reset" || n.Tag == "!override"
 	values := len(n.Content)
 	if n.Kind == yaml.MappingNode {
 		values /= 2
@@ -118,28 +146,31 @@ var (
 	reference  = regexp.MustCompile(`\$\{?(\w+)`)
 )
 
-// checkExpansion rejects an env file whose variables repeat each other until they fill the memory. It takes every $NAME
-// for a reference.
-func checkExpansion(name string, data []byte) error {
+// checkExpansion rejects an env file whose variables repeat each other until they fill the memory. It is an estimate: it
+// takes every $NAME for a reference, and expects one variable in a line. earlier are the variables of other files.
+func checkExpansion(name string, data []byte, earlier map[string]string) error {
 	if !bytes.Contains(data, []byte("$")) {
 		return nil
 	}
-	sizes, variable, number, total := map[string]int{}, "", 0, 0
+	sizes, variable, pending, number, total := map[string]int{}, "", 0, 0, 0
 	for line := range bytes.Lines(data) {
 		number++
+		if bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
+			continue
+		}
+		if found := assignment.FindSubmatch(line); found != nil { // other lines continue a quoted value
+			sizes[variable] = pending
+			variable, pending = string(found[1]), 0
+		}
 		size := len(line)
 		for _, found := range reference.FindAllSubmatch(line, -1) {
-			size += sizes[string(found[1])]
+			size += max(sizes[string(found[1])], len(earlier[string(found[1])]))
 		}
-		total += size
+		pending, total = pending+size, total+size
 		if total > maxExpandedBytes {
 			return fmt.Errorf("%s: line %d: references to variables expand the file to more than %d MiB: use fewer of them",
 				name, number, maxExpandedBytes>>20)
 		}
-		if found := assignment.FindSubmatch(line); found != nil {
-			variable, sizes[string(found[1])] = string(found[1]), 0
-		}
-		sizes[variable] += size // a quoted value may have several lines
 	}
 	return nil
 }

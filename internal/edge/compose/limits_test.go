@@ -24,8 +24,14 @@ func TestLimits(t *testing.T) {
 	const web = "services: {web: {image: x}}\n"
 	services := func(from string, n int) string { return "services:\n" + numbered(n, "  "+from+"%[1]d: {image: x}\n") }
 	for name, c := range map[string]struct{ file, other, env, want string }{
-		"values":   {file: services("s", 50_000), want: "the file has more than 100000 values"},
-		"services": {file: services("s", 1001), want: "the stack has 1001 services, and a deployment can have 1000"},
+		"keys":   {file: services("s", 50_000), want: "one may have 25000 keys"},
+		"commas": {file: web + "x-a: [" + strings.Repeat("a,", 500_000) + "]", want: "more than 500000 lines and commas"},
+		"documents": {
+			file: strings.Repeat("---\nx-a: ["+strings.Repeat("a,", 60_000)+"]\n", 2), want: "the file has more than 100000 values",
+		},
+		"one profile":   {file: services("s", 1001) + "  debug: {profiles: [debug]}\n", want: "the stack has 1001 services"},
+		"only profiles": {file: "services:\n" + numbered(10_001, "  s%[1]d: {profiles: [a]}\n"), want: "define more than 10000 services"},
+		"services":      {file: services("s", 1001), want: "the stack has 1001 services, and a deployment can have 1000"},
 		"included services": {
 			file: "include: [other.yaml]\n" + services("s", 600), other: services("t", 600), want: "the stack has 1200 services",
 		},
@@ -33,7 +39,7 @@ func TestLimits(t *testing.T) {
 			file: "x-a: &a {extends: {file: other.yaml, service: web}}\nservices: {web: {<<: *a}}", want: "other.yaml: line 3: the file has more",
 			other: web + "volumes:\n" + numbered(100_000, "  v%[1]d:\n"),
 		},
-		"repeated keys": {file: web + strings.Repeat("name: a\n", 50_000), want: `line 3: mapping key "name" already defined at line 2`},
+		"repeated keys": {file: web + strings.Repeat("name: a\n", 20_000), want: `line 3: mapping key "name" already defined at line 2`},
 		"aliases":       {file: web + "x-0: &a0 a\n" + numbered(40, "x-%d: &a%[1]d [*a%d, *a%[2]d]\n"), want: "aliases expand the file"},
 		"merges": {
 			file: web + "x-0: &a0 {}\n" + numbered(40, "x-%d: &a%[1]d {a: {<<: *a%d}, b: {<<: *a%[2]d}}\n"), want: "aliases expand the file",
@@ -66,6 +72,22 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestOrdinaryEnvFiles(t *testing.T) {
+	for _, text := range []string{
+		"DOMAIN=x\n" + strings.Repeat("# H=a.$DOMAIN\n", 100),
+		"A=x\nA=\"\n" + strings.Repeat("a line with $A\n", 100) + "\"\n",
+		strings.Repeat("PATH=$PATH:/bin\n", 1000),
+		"V0=x\n" + numbered(1000, "V%d=${V%d}/a\n"),
+	} {
+		if err := checkExpansion(".env", []byte(text), nil); err != nil {
+			t.Errorf("%.30q: %v", text, err)
+		}
+	}
+	if checkExpansion(".env", []byte("B="+strings.Repeat("$A", 300)), map[string]string{"A": strings.Repeat("a", 1<<20)}) == nil {
+		t.Error("the variables of earlier files do not count")
+	}
+}
+
 func TestWithinLimits(t *testing.T) {
 	many := "services:\n" + numbered(1001, "  s%[1]d: {image: x}\n")
 	for name, c := range map[string]struct {
@@ -73,7 +95,7 @@ func TestWithinLimits(t *testing.T) {
 		o    Options
 	}{
 		"selected services": {many, Options{Partial: true}},
-		"profiles":          {file: many + "  debug: {profiles: [debug]}\n"},
+		"profiles":          {file: many + "---\nservices: {s1: {profiles: [debug]}}\n"},
 		"chain of merges":   {file: "services:\n  s0: &a0 {image: x}\n" + numbered(999, "  s%d: &a%[1]d {<<: *a%d}\n")},
 		"environment":       {file: "services:\n  web:\n    environment:\n" + numbered(20_000, "      V%[1]d: a\n")},
 	} {

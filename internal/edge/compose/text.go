@@ -20,30 +20,34 @@ import (
 // checkFiles rejects compose files that exceed a limit or have an unknown encoding. It also checks included and
 // extended files, which the loader reads directly. Missing files and invalid YAML are left to the loader to report.
 func checkFiles(o Options, files []types.ConfigFile, dir string) error {
-	c := &fileChecker{seen: map[string]bool{}, services: map[string]bool{}, anchors: map[*yaml.Node]extent{}}
+	c := &fileChecker{seen: map[string]bool{}, isOptional: map[string]bool{}}
 	for _, f := range files {
 		if err := c.check(f.Filename, f.Content, dir, true); err != nil {
 			return err
 		}
 	}
-	deploysAll := !o.Partial && !c.hasOptionalServices
-	if deploysAll && len(c.services) > deployments.MaxServices {
+	maps.DeleteFunc(c.isOptional, func(_ string, isOptional bool) bool { return isOptional })
+	if deployed := len(c.isOptional); !o.Partial && deployed > deployments.MaxServices {
 		return fmt.Errorf("%s: the stack has %d services, and a deployment can have %d: split the stack, or deploy some at a time "+
-			"with --service", files[0].Filename, len(c.services), deployments.MaxServices)
+			"with --service", files[0].Filename, deployed, deployments.MaxServices)
 	}
 	return nil
 }
 
 // fileChecker holds the totals of the files of a stack.
 type fileChecker struct {
-	seen, services      map[string]bool
-	anchors             map[*yaml.Node]extent
-	ports               int
-	hasOptionalServices bool
+	seen map[string]bool
+	// isOptional has all services, and says whether a profile or a tag may keep them out of a deployment.
+	isOptional map[string]bool
+	ports      int
 }
 
 // check checks a file and those that it refers to. isDeployed is false for one that services only extend.
 func (c *fileChecker) check(name string, data []byte, dir string, isDeployed bool) error {
+	if bytes.Count(data, []byte("\n"))+bytes.Count(data, []byte(",")) > maxSeparators {
+		return fmt.Errorf("%s has more than %d lines and commas: split the stack, or move data into files of configs", name, maxSeparators)
+	}
+	m := measurer{anchors: map[*yaml.Node]extent{}}
 	for d := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var document yaml.Node
 		err := d.Decode(&document)
@@ -53,6 +57,9 @@ func (c *fileChecker) check(name string, data []byte, dir string, isDeployed boo
 		if err != nil {
 			return textfile.Explain(name, data, err)
 		}
+		if err := m.addDocument(&document); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
 		if err := c.checkDocument(name, &document, dir, isDeployed); err != nil {
 			return err
 		}
@@ -60,11 +67,6 @@ func (c *fileChecker) check(name string, data []byte, dir string, isDeployed boo
 }
 
 func (c *fileChecker) checkDocument(name string, document *yaml.Node, dir string, isDeployed bool) error {
-	m := measurer{anchors: c.anchors}
-	if _, err := m.measure(document, 0); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	c.hasOptionalServices = c.hasOptionalServices || m.hasOptionalServices
 	top := entriesOf(document)
 	for _, entry := range contentOf(top["include"]) {
 		paths := resolved(entry)
@@ -77,11 +79,18 @@ func (c *fileChecker) checkDocument(name string, document *yaml.Node, dir string
 			}
 		}
 	}
+	if n := resolved(top["services"]); n != nil && (n.Tag == "!reset" || n.Tag == "!override") {
+		clear(c.isOptional)
+	}
 	services := entriesOf(top["services"])
 	for _, key := range slices.Sorted(maps.Keys(services)) {
 		service := entriesOf(services[key])
 		if isDeployed {
-			c.services[key] = true
+			mayHaveProfiles := service["profiles"] != nil || service["extends"] != nil
+			c.isOptional[key] = c.isOptional[key] || mayHaveProfiles || resolved(services[key]).Tag == "!reset"
+		}
+		if len(c.isOptional) > maxDefinedServices {
+			return fmt.Errorf("%s: the files define more than %d services: split the stack", name, maxDefinedServices)
 		}
 		for _, entry := range contentOf(service["ports"]) {
 			c.ports += portsIn(resolved(entry).Value)
@@ -107,8 +116,7 @@ func (c *fileChecker) checkOther(name string, isDeployed bool) error {
 	c.seen[name] = true
 	data, err := os.ReadFile(name)
 	if err != nil {
-		c.hasOptionalServices = true // its path may have a variable
-		return nil                   //nolint:nilerr // the loader says so
+		return nil //nolint:nilerr // the loader says so
 	}
 	data, err = textfile.Decode(name, data)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 // Bounds for a file that aliases inflate, and for the errors that are shown and sought.
 const (
 	maxValues = 200_000
+	maxBytes  = 16 << 20
 	maxErrors = 20
 	maxSought = 1000
 )
@@ -54,6 +55,7 @@ type decoder struct {
 	name   string
 	errs   []error
 	values int
+	bytes  int
 }
 
 func (d *decoder) refuse(line int, format string, args ...any) {
@@ -61,9 +63,14 @@ func (d *decoder) refuse(line int, format string, args ...any) {
 }
 
 // hasGivenUp reports whether the rest of the file is not worth reading.
-func (d *decoder) hasGivenUp() bool { return len(d.errs) >= maxSought || d.values >= maxValues }
+func (d *decoder) hasGivenUp() bool { return len(d.errs) >= maxSought || d.isTooLarge() }
+
+func (d *decoder) isTooLarge() bool { return d.values >= maxValues || d.bytes > maxBytes }
 
 func (d *decoder) err() error {
+	if d.isTooLarge() {
+		return fmt.Errorf("%s has more than %d values or %d MiB: split it by section", d.name, maxValues, maxBytes>>20)
+	}
 	if len(d.errs) >= maxSought {
 		return errors.Join(append(d.errs[:maxErrors], fmt.Errorf("%s: and many more errors", d.name))...)
 	}
@@ -84,14 +91,11 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 
 // decode sets v, the value of a key, from a node.
 func (d *decoder) decode(key string, n *yaml.Node, v reflect.Value) {
-	d.values++
-	if d.values == maxValues {
-		d.errs = []error{fmt.Errorf("%s has more than %d values: split it by section", d.name, maxValues)}
-	}
+	n = resolve(n)
+	d.values, d.bytes = d.values+1, d.bytes+len(n.Value)
 	if d.hasGivenUp() {
 		return
 	}
-	n = resolve(n)
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))
 		v = v.Elem()
@@ -140,6 +144,7 @@ func (d *decoder) mapping(key string, n *yaml.Node, v reflect.Value) {
 	}
 	lines, known := map[string]int{}, true
 	for pair := range slices.Chunk(n.Content, 2) {
+		d.bytes += len(pair[0].Value)
 		if d.hasGivenUp() {
 			return
 		}

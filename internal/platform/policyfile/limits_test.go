@@ -12,3 +12,10 @@ func TestStopsSeekingErrors(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestCountsAliasedBytes(t *testing.T) {
+	text := "version: 1\nteams:\n- &a {name: " + strings.Repeat("a", 1<<20) + "}\n" + strings.Repeat("- *a\n", 1000)
+	if _, err := Parse("policy.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), "16 MiB") {
+		t.Errorf("got %.200v", err)
+	}
+}
