@@ -98,7 +98,7 @@ func (a *API) matcher(f changeFilter, whole *store.Snapshot) func(audit.Record) 
 // isAbout reports whether a record belongs in the list of a stack. name is that of its object, if that is an ID.
 func isAbout(stack users.Scope, r audit.Record, name string) bool {
 	repeatsExec := r.What == "POST /exec/{id}/start" && r.Outcome != audit.Refused // its creation has the command
-	return !repeatsExec && stack.Holds(cmp.Or(r.Service, name, r.Object)+"_x") // the suffix includes the stack itself
+	return !repeatsExec && stack.Holds(cmp.Or(r.Service, name, r.Object)+"_x")     // the suffix includes the stack itself
 }
 
 // summaryOf returns an operation as users read it, or "".

@@ -62,7 +62,8 @@ func TestAccessLogsBesideTasks(t *testing.T) {
 		want        []string
 	}{
 		{
-			"both", "of=web&of=mail&withhttps=1", map[string][]script{"n1": {first, first}, "n2": {second}},
+			"both", "of=web&of=mail&withhttps=1",
+			map[string][]script{"n1": {first, first}, "n2": {second}},
 			[]string{"web.1@n1 | 1 begun", "mail.1@n2 | 2 sent", "web@n1 | 3 GET", "web.1@n1 | 4 cleaned up"},
 		},
 		{"only the router", "of=web&of=mail&https=1", map[string][]script{"n1": {first}}, []string{"web@n1 | 3 GET"}},

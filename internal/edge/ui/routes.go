@@ -95,8 +95,8 @@ func (v *view) routesCard(all *skepv1.ListRoutesResponse) section {
 	list, pager := paged(v, "page", all.GetRoutes())
 	t := table{
 		Columns: []column{{"Route", names}, {"Target", names}, {Name: "Ready tasks"}, {Name: "Certificate"}, {Name: "Requests"}},
-		Pager: pager,
-		Empty: nothing("No routes", "Give a service the label `"+routes.Label+"=HOST`, in compose files under `deploy.labels`."),
+		Pager:   pager,
+		Empty:   nothing("No routes", "Give a service the label `"+routes.Label+"=HOST`, in compose files under `deploy.labels`."),
 	}
 	if !all.GetEnabled() {
 		t.Empty = nothing("HTTPS is not enabled", "An admin can enable the router with `skep https enable`.")

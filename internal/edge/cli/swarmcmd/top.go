@@ -39,7 +39,7 @@ func topOrders() map[string]func(a, b *skepv1.TaskLoad) int {
 func topCommand(a *cmdutil.App) *cobra.Command {
 	var (
 		query skepclient.LoadOptions
-		past skepclient.UsageHistoryOptions
+		past  skepclient.UsageHistoryOptions
 		order string
 		once  bool
 	)
