@@ -26,7 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/layertar"
 )
 
-// registerDiffer registers the plugin that makes and unpacks layers, under the name that containerd's configuration expects.
+// registerDiffer registers the plugin that makes and unpacks layers, under the name that containerd expects.
 func registerDiffer() {
 	registry.Register(&plugin.Registration{
 		Type: plugins.DiffPlugin, ID: "walking", Requires: []plugin.Type{plugins.MetadataPlugin},
@@ -50,7 +50,9 @@ type differ struct {
 }
 
 // Apply implements [diff.Applier].
-func (d differ) Apply(ctx context.Context, blob ocispec.Descriptor, mounts []mount.Mount, opts ...diff.ApplyOpt) (ocispec.Descriptor, error) {
+func (d differ) Apply(
+	ctx context.Context, blob ocispec.Descriptor, mounts []mount.Mount, opts ...diff.ApplyOpt,
+) (ocispec.Descriptor, error) {
 	var config diff.ApplyConfig
 	for _, set := range opts {
 		if err := set(ctx, blob, &config); err != nil {

@@ -70,10 +70,10 @@ func (m *meter) cpuTime(t *testing.T) (clients, node time.Duration) {
 	t.Helper()
 	var all time.Duration
 	for _, dir := range m.cgroups {
-		var nanoseconds, microseconds time.Duration // each version has one of the files
+		var nanoseconds, microseconds int64 // each version has one of the files
 		_, _ = fmt.Sscan(read(dir+"/cpuacct.usage"), &nanoseconds)
 		_, _ = fmt.Sscanf(read(dir+"/cpu.stat"), "usage_usec %d", &microseconds)
-		all += nanoseconds + microseconds*time.Microsecond
+		all += time.Duration(nanoseconds + 1000*microseconds)
 	}
 	own, clients := harness.CPUTime(t, os.Getpid())
 	return clients, all - own - clients

@@ -21,8 +21,8 @@ func explainsUsage(e *skepv1.Event) bool {
 	}, e.GetType())
 }
 
-// events returns the events in the period that concern the selected services and nodes, the oldest first. The history of one
-// node has only those of the services that ran there.
+// events returns the events in the period that concern the selected services and nodes, the oldest first. The history
+// of one node has only those of the services that ran there.
 func (m *merger) events(ofOneNode bool) []*skepv1.Event {
 	h, ran := m.history, map[string]bool{}
 	for _, r := range h.GetReplicas() {

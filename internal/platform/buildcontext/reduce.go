@@ -107,7 +107,7 @@ func writeFile(out *tar.Writer, h *tar.Header, content io.Reader) error {
 	return copyContent(out, content)
 }
 
-var copyBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
+var copyBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }} //nolint:gochecknoglobals // only a pool
 
 // copyContent is [io.Copy] without a new buffer for each file.
 func copyContent(to io.Writer, content io.Reader) error {

@@ -43,21 +43,20 @@ func (s sample) forWeek() usagelog.Sample {
 // subscribe is runtime.Engine.Events.
 func (k *Keeper) CountEvents(ctx context.Context, subscribe func(context.Context) (<-chan events.Message, <-chan error)) error {
 	for {
-		messages, ended := subscribe(ctx)
-		k.countUntil(messages, ended)
+		_ = k.countUntil(subscribe(ctx)) // it has fallen behind, and loses those events, or the daemon is stopping
 		if backoff.Sleep(ctx, time.Second) != nil {
 			return nil //nolint:nilerr // the daemon is stopping
 		}
 	}
 }
 
-func (k *Keeper) countUntil(messages <-chan events.Message, ended <-chan error) {
+func (k *Keeper) countUntil(messages <-chan events.Message, ended <-chan error) error {
 	for {
 		select {
 		case m := <-messages:
 			k.countEvent(m)
-		case <-ended:
-			return
+		case err := <-ended:
+			return err
 		}
 	}
 }

@@ -44,7 +44,8 @@ func (r *Router) addToHistory(a *proxy.Activity) {
 		return
 	}
 	for _, route := range a.Routes {
-		r.cfg.History.AddRequests(a.Name, route.Route, usagelog.Requests{Errors: route.Errors, Latencies: route.Latencies, Slowest: route.Slowest})
+		requests := usagelog.Requests{Errors: route.Errors, Latencies: route.Latencies, Slowest: route.Slowest}
+		r.cfg.History.AddRequests(a.Name, route.Route, requests)
 	}
 }
 

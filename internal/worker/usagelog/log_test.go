@@ -183,7 +183,7 @@ func TestFullDiskLosesItsMinutes(t *testing.T) {
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=64k"); err != nil {
 		t.Skip("mounting needs root:", err)
 	}
-	defer unix.Unmount(disk, unix.MNT_DETACH) //nolint:errcheck // TempDir reports it
+	defer unix.Unmount(disk, unix.MNT_DETACH)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(59 * time.Minute)
 		l, stop := run(t, disk+"/history")

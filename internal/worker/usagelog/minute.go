@@ -49,7 +49,7 @@ func (m *minute) usageOf(s Subject) *usage {
 	return u
 }
 
-// takeIncidents moves the subjects that have had a start, a kill or a failed request to another minute with the same number.
+// takeIncidents moves the subjects that have had a start, a kill or a failed request to a new minute of that number.
 func (m *minute) takeIncidents() *minute {
 	taken := newMinute(m.number)
 	for s, u := range m.usage {

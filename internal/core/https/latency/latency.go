@@ -49,11 +49,8 @@ func (h *Histogram) Quantile(share float64, longest time.Duration) time.Duration
 	rank := share * float64(h.Total())
 	bounds := Bounds()
 	var lower time.Duration
-	for i, n := range h {
-		upper := longest
-		if i < len(bounds) {
-			upper = min(bounds[i], longest)
-		}
+	for i, bound := range append(bounds[:], longest) {
+		n, upper := h[i], min(bound, longest)
 		if n > 0 && rank <= float64(n) {
 			return lower + time.Duration(float64(upper-lower)*rank/float64(n))
 		}

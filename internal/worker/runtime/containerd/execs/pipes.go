@@ -24,8 +24,8 @@ type pipes struct {
 	closeOthers, copy func()
 }
 
-// newPipes creates the pipes, with links in dir. input may be nil. They belong to the root user of the container, so that its programs can
-// open /dev/stdout.
+// newPipes creates the pipes, with links in dir. input may be nil. They belong to the root user of the
+// container, so that its programs can open /dev/stdout.
 func newPipes(dir string, input io.Reader, stdout, stderr io.Writer, owner userns.Mapping) (*pipes, error) {
 	p := new(pipes)
 	p.closeOthers = sync.OnceFunc(func() {
