@@ -2,6 +2,7 @@ package composegen_test
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -77,6 +78,13 @@ func TestRoundTrip(t *testing.T) {
 	}
 	for _, path := range slices.Concat(tests, examples) {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
+			if filepath.Base(filepath.Dir(path)) == "prometheus" { // its user writes one of its files
+				dir := t.TempDir()
+				if err := errors.Join(os.CopyFS(dir, os.DirFS(filepath.Dir(path))), os.WriteFile(dir+"/htpasswd.txt", []byte("x"), 0o600)); err != nil {
+					t.Fatal(err)
+				}
+				path = dir + "/compose.yaml"
+			}
 			original, err := compose.Load(t.Context(), compose.Options{Files: []string{path}, Env: []string{"TOKEN=x", "ADDRESS=192.0.2.1"}})
 			if err != nil {
 				t.Fatal(err)

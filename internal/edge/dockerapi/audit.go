@@ -63,10 +63,11 @@ func (a *API) annotateElsewhere(route httpapi.Route) func(*http.Request) {
 			authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
 		}
 		route.Annotate(r)
-		// A name may mean another container among those that the caller sees, or none.
+		// A name may mean another container among those that the caller sees.
 		if view := authz.ViewOf(r.Context()); view != nil && r.PathValue("name") != "" {
-			t, _ := findContainer(view.State, r.PathValue("name"), true)
-			authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
+			if t, _ := findContainer(view.State, r.PathValue("name"), true); t != nil {
+				authz.SetService(r.Context(), t.GetServiceAnnotations().GetName())
+			}
 		}
 	}
 }
