@@ -119,7 +119,7 @@ func TestBrowser(t *testing.T) {
 
 	b.do(t, chromedp.Navigate(base+"service?name=web"))
 	harness.Eventually(t, 30*time.Second, "the load of the last hour is drawn", func() error {
-		if !js[bool](t, b, "document.querySelector('#charts .plot') !== null") {
+		if !js[bool](t, b, "document.querySelector('#usage-card .plot') !== null") {
 			return errors.New("no plot")
 		}
 		return nil
