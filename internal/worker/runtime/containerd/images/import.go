@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/labels"
 	"github.com/containerd/errdefs"
 	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/pgzip"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -26,6 +27,9 @@ import (
 // importLevel is the gzip level of imported layers. They are compressed because nodes copy them to each other, and with
 // gzip because every registry and version of Docker accepts it. They are 3 % larger than Docker's; with level 2, 13 %.
 const importLevel = 5
+
+// Up to importBlocks parts of importBlock bytes are compressed at once.
+const importBlock, importBlocks = 1 << 20, 4
 
 // Import makes an image of one layer from an archive of a file system, compressed or not, and returns its id. m.Base
 // must be nil.
@@ -89,15 +93,15 @@ func (s *Store) receiveLayer(ctx context.Context, r io.Reader, blob io.Writer) (
 	if zipped {
 		return s.unpackStream(ctx, plain)
 	}
-	packer, err := gzip.NewWriterLevel(blob, importLevel)
+	packer, err := pgzip.NewWriterLevel(blob, importLevel)
 	if err != nil {
+		return "", err
+	}
+	if err := packer.SetConcurrency(importBlock, importBlocks); err != nil {
 		return "", err
 	}
 	diff, err := s.unpackStream(ctx, io.TeeReader(plain, packer))
-	if err != nil {
-		return "", err
-	}
-	return diff, packer.Close()
+	return diff, errors.Join(err, packer.Close())
 }
 
 // unpackStream makes the snapshot of a first layer from all of a tar archive, and returns the archive's digest.
