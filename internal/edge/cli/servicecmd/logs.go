@@ -51,7 +51,7 @@ service or a stack. The router sends that ID to the task and to the client in th
   skep logs --grep 'status=5\d\d' -C 3 shop
   skep logs --grep timeout -i --since 1h w1
   skep logs --https -f shop_web
-  skep logs --request 3f9c1b7e5a2d48c6b0e1f4a7d8c92b35 shop`,
+  skep logs --request 3f9c1b7e5a2d48c6 shop`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			if c.Flags().Changed("request") && o.request == "" { // as from an unset variable; it would select all lines

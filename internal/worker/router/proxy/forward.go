@@ -123,7 +123,6 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 	if endless = out.Method == http.MethodGet && strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream"); endless {
 		t.finish(start, response.StatusCode)
 	}
-	x.waited = time.Since(x.start)
 	return x.relay(response)
 }
 

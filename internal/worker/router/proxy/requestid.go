@@ -25,12 +25,11 @@ func (x *exchange) requestID() string {
 	return newRequestID()
 }
 
-// newRequestID returns 32 random hexadecimal digits, as nginx does. An ID is no secret.
+// newRequestID returns 16 random hexadecimal digits. Longer ones measurably slow HTTP/2. An ID is no secret.
 func newRequestID() string {
-	var random [16]byte
+	var random [8]byte
 	binary.LittleEndian.PutUint64(random[:], rand.Uint64())
-	binary.LittleEndian.PutUint64(random[8:], rand.Uint64())
-	var digits [32]byte
+	var digits [16]byte
 	hex.Encode(digits[:], random[:])
 	return string(digits[:])
 }

@@ -14,7 +14,7 @@ import (
 func wantNewID(t *testing.T, what string, got result) string {
 	t.Helper()
 	id := strings.Join(got.Header.Values(requestIDHeader), ", ")
-	if !regexp.MustCompile(`^[0-9a-f]{32}$`).MatchString(id) {
+	if !regexp.MustCompile(`^[0-9a-f]{16}$`).MatchString(id) {
 		t.Errorf("%s: status %d, error %v, ID %q", what, got.Status, got.Err, id)
 	}
 	return id

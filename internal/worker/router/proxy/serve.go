@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -57,7 +58,7 @@ type exchange struct {
 	task    *task // the last one that was tried, or nil
 	failure string
 	gotPage bool // the response was the maintenance page
-	// waited is the time until a task's response began; zero if the router has answered.
+	// waited is the time until the response began, or zero.
 	waited time.Duration
 }
 
@@ -201,6 +202,10 @@ func (x *exchange) writeHeader(status int) {
 		x.w.Header().Set("Connection", "close")
 	}
 	x.status = status
+	if h := x.w.Header(); x.r.ProtoMajor == 2 && h[requestIDHeader] != nil { // or the server converts the name for each response
+		h["x-request-id"] = h[requestIDHeader]
+		delete(h, requestIDHeader)
+	}
 	x.w.WriteHeader(status)
 }
 
@@ -213,5 +218,7 @@ func (x *exchange) expectProgress() {
 			x.conn.allowPause(pause)
 		}
 	}
-	_ = x.control.SetWriteDeadline(time.Now().Add(pause)) // on a closed connection, the write fails as well
+	now := time.Now()
+	x.waited = cmp.Or(x.waited, now.Sub(x.start))
+	_ = x.control.SetWriteDeadline(now.Add(pause)) // on a closed connection, the write fails as well
 }
