@@ -18,9 +18,10 @@ import (
 
 // stream carries one task's input and output.
 type stream struct {
-	spec Spec
-	log  *jsonlog.Writer // nil keeps no log
-	done sync.WaitGroup  // the output copiers
+	spec   Spec
+	bundle string
+	log    *jsonlog.Writer // nil keeps no log
+	done   sync.WaitGroup  // the output copiers
 
 	outputs []io.Closer // the FIFOs; closed by finish
 	// endInput makes the task service close its own write end of the input FIFO.
@@ -35,7 +36,7 @@ type stream struct {
 // newStream makes the FIFOs of a task in its bundle and begins to copy. It returns the
 // paths to hand to the task service.
 func newStream(spec Spec, bundle string, terminal bool, endInput func()) (s *stream, stdin, stdout, stderr string, err error) {
-	s = &stream{spec: spec, endInput: endInput, clients: map[*client]struct{}{}}
+	s = &stream{spec: spec, bundle: bundle, endInput: endInput, clients: map[*client]struct{}{}}
 	if spec.LogPath != "" {
 		if s.log, err = jsonlog.Open(jsonlog.Config{
 			Path: spec.LogPath, MaxSize: spec.MaxSize, MaxFiles: spec.MaxFiles, Compress: spec.Compress, Buffer: spec.Buffer, Attrs: spec.LogAttrs,

@@ -19,6 +19,8 @@ import (
 	"github.com/containerd/ttrpc"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/skep-dev/skep/internal/worker/runtime/shim/deleted"
 )
 
 // drainTime is how long a deleted task's output may take to arrive.
@@ -227,10 +229,14 @@ func (t *Tasks) Delete(ctx context.Context, r *taskapi.DeleteRequest) (*taskapi.
 		return nil, err
 	}
 	resp, err := t.deleteCreated(ctx, r)
-	if err == nil {
-		t.drop(r.ID, drainTime)
+	if err != nil {
+		return nil, err
 	}
-	return resp, err
+	if s := t.stream(r.ID); s != nil {
+		_ = deleted.Mark(s.bundle) // without it, containerd's cleanup only takes longer
+	}
+	t.drop(r.ID, drainTime)
+	return resp, nil
 }
 
 // Kill signals a task's main process directly. The runtime's kill command would cost one more
