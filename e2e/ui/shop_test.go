@@ -105,6 +105,11 @@ func TestShopViews(t *testing.T) {
 	s.open(t, "jobs")
 	s.press(t, "#do-run-shop_report")
 	s.apply(t, "skep run shop_report")
+	s.open(t, "logs?name=shop_web&failed=1")
+	harness.Eventually(t, 30*time.Second, "the link of a route searches the access log for errors", func() error {
+		const search = `(({ https, regexp, find }) => [https.checked, regexp.checked, find.value].join())(document.forms.ask.elements)`
+		return harness.Contains(js[string](t, s.tab, search), `true,true, 5\d\d`)
+	})
 	s.open(t, "volume?name=shop_db.1")
 	s.press(t, `[id="do-backup-shop_db.1"]`)
 	s.apply(t, "skep volume backup shop_db.1")

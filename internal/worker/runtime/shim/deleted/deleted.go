@@ -15,7 +15,7 @@ func Mark(bundle string) error { return os.WriteFile(bundle+marker, nil, 0o600) 
 
 func init() { //nolint:gochecknoinits // main would run after the initialization that this is to spare
 	if isCleanupOfDeleted(os.Args) {
-		os.Exit(0) // containerd takes no output for an empty response
+		os.Exit(0) //nolint:forbidigo // before main. containerd takes no output for an empty response
 	}
 }
 
