@@ -1,12 +1,8 @@
 package compose
 
 import (
-	"bytes"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -125,52 +121,6 @@ func (m *measurer) count(n *yaml.Node) error {
 			return fmt.Errorf("line %d: mapping key %.80q already defined at line %d: remove one of them", key.Line, key.Value, first)
 		}
 		lines[key.Value] = key.Line
-	}
-	return nil
-}
-
-// portsIn returns the number of ports in an entry of ports, such as 8000-8009:80-89/udp.
-func portsIn(entry string) int {
-	target, _, _ := strings.Cut(entry[strings.LastIndexByte(entry, ':')+1:], "/")
-	from, to, _ := strings.Cut(target, "-")
-	first, firstErr := strconv.ParseUint(from, 10, 16)
-	last, lastErr := strconv.ParseUint(to, 10, 16)
-	if firstErr != nil || lastErr != nil || last < first {
-		return 1
-	}
-	return int(last-first) + 1
-}
-
-var (
-	assignment = regexp.MustCompile(`^\s*(?:export\s+)?([\w.-]+)\s*[=:]`)
-	reference  = regexp.MustCompile(`\$\{?(\w+)`)
-)
-
-// checkExpansion rejects an env file whose variables repeat each other until they fill the memory. It is an estimate: it
-// takes every $NAME for a reference, and expects one variable in a line. earlier are the variables of other files.
-func checkExpansion(name string, data []byte, earlier map[string]string) error {
-	if !bytes.Contains(data, []byte("$")) {
-		return nil
-	}
-	sizes, variable, pending, number, total := map[string]int{}, "", 0, 0, 0
-	for line := range bytes.Lines(data) {
-		number++
-		if bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
-			continue
-		}
-		if found := assignment.FindSubmatch(line); found != nil { // other lines continue a quoted value
-			sizes[variable] = pending
-			variable, pending = string(found[1]), 0
-		}
-		size := len(line)
-		for _, found := range reference.FindAllSubmatch(line, -1) {
-			size += max(sizes[string(found[1])], len(earlier[string(found[1])]))
-		}
-		pending, total = pending+size, total+size
-		if total > maxExpandedBytes {
-			return fmt.Errorf("%s: line %d: references to variables expand the file to more than %d MiB: use fewer of them",
-				name, number, maxExpandedBytes>>20)
-		}
 	}
 	return nil
 }

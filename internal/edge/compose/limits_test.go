@@ -52,7 +52,18 @@ func TestLimits(t *testing.T) {
 		"ports": {
 			file: "services:\n" + numbered(8, "  s%[1]d: {ports: ['1-65535:1-65535/udp']}\n"), want: "services.s8.ports: the stack has more",
 		},
-		"variables": {file: web, env: "A0=a\n" + numbered(40, "A%d=$A%d${A%[2]d}\n"), want: ".env: line 24: references to variables expand"},
+		"ports through a chain of extends": {
+			file: "services:\n  s0: {ports: ['1-65535']}\n" + numbered(9, "  s%d: {extends: s%d}\n"), want: "services.s7.ports: the stack has more",
+		},
+		"ports from an extended file": {
+			file:  "services:\n" + numbered(9, "  s%[1]d: {extends: {file: other.yaml, service: a}}\n"),
+			other: "services: {a: {extends: {service: b}}, b: {ports: ['1-65535']}}", want: "services.s6.ports: the stack has more",
+		},
+		"variables": {file: web, env: "A0=a\n" + numbered(40, "A%d=$A%d${A%[2]d}\n"), want: ".env: line 25: references to variables expand"},
+		"variables on one line": {
+			file: web, env: `A0="a"` + numbered(40, ` export A%d="\"=$A%d"B='\\'A%[1]d="$A%[1]d$A%[1]d"`), want: ".env: line 1: references",
+		},
+		"variables with quoted lines": {file: web, env: strings.Repeat("A=\"\nB=$A\n#$A\"\n", 40), want: "references to variables expand"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -76,6 +87,7 @@ func TestOrdinaryEnvFiles(t *testing.T) {
 	for _, text := range []string{
 		"DOMAIN=x\n" + strings.Repeat("# H=a.$DOMAIN\n", 100),
 		"A=x\nA=\"\n" + strings.Repeat("a line with $A\n", 100) + "\"\n",
+		strings.Repeat("A='$A$A' # B=$B$B\n", 100),
 		strings.Repeat("PATH=$PATH:/bin\n", 1000),
 		"V0=x\n" + numbered(1000, "V%d=${V%d}/a\n"),
 	} {
@@ -97,6 +109,8 @@ func TestWithinLimits(t *testing.T) {
 		"selected services": {many, Options{Partial: true}},
 		"profiles":          {file: many + "---\nservices: {s1: {profiles: [debug]}}\n"},
 		"chain of merges":   {file: "services:\n  s0: &a0 {image: x}\n" + numbered(999, "  s%d: &a%[1]d {<<: *a%d}\n")},
+		"cycle of extends":  {file: "services: {a: {extends: b, ports: [80]}, b: {extends: a}}"},
+		"replaced ports":    {file: "services:\n  s0: {ports: ['1-65535']}\n" + numbered(9, "  s%[1]d: {extends: s0, ports: !override [80]}\n")},
 		"environment":       {file: "services:\n  web:\n    environment:\n" + numbered(20_000, "      V%[1]d: a\n")},
 	} {
 		if err := checkFiles(c.o, []types.ConfigFile{{Content: []byte(c.file)}}, ""); err != nil {

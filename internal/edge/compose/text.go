@@ -20,11 +20,14 @@ import (
 // checkFiles rejects compose files that exceed a limit or have an unknown encoding. It also checks included and
 // extended files, which the loader reads directly. Missing files and invalid YAML are left to the loader to report.
 func checkFiles(o Options, files []types.ConfigFile, dir string) error {
-	c := &fileChecker{seen: map[string]bool{}, isOptional: map[string]bool{}}
+	c := &fileChecker{seen: map[string]bool{}, isOptional: map[string]bool{}, ports: newPortCounter()}
 	for _, f := range files {
 		if err := c.check(f.Filename, f.Content, dir, true); err != nil {
 			return err
 		}
+	}
+	if err := c.ports.addInherited(); err != nil {
+		return err
 	}
 	maps.DeleteFunc(c.isOptional, func(_ string, isOptional bool) bool { return isOptional })
 	if deployed := len(c.isOptional); !o.Partial && deployed > deployments.MaxServices {
@@ -39,7 +42,7 @@ type fileChecker struct {
 	seen map[string]bool
 	// isOptional has all services, and says whether a profile or a tag may keep them out of a deployment.
 	isOptional map[string]bool
-	ports      int
+	ports      *portCounter
 }
 
 // check checks a file and those that it refers to. isDeployed is false for one that services only extend.
@@ -79,7 +82,7 @@ func (c *fileChecker) checkDocument(name string, document *yaml.Node, dir string
 			}
 		}
 	}
-	if n := resolved(top["services"]); n != nil && (n.Tag == "!reset" || n.Tag == "!override") {
+	if replacesEarlier(resolved(top["services"])) {
 		clear(c.isOptional)
 	}
 	services := entriesOf(top["services"])
@@ -92,12 +95,8 @@ func (c *fileChecker) checkDocument(name string, document *yaml.Node, dir string
 		if len(c.isOptional) > maxDefinedServices {
 			return fmt.Errorf("%s: the files define more than %d services: split the stack", name, maxDefinedServices)
 		}
-		for _, entry := range contentOf(service["ports"]) {
-			c.ports += portsIn(resolved(entry).Value)
-		}
-		if c.ports > maxPorts {
-			return fmt.Errorf("%s: services.%s.ports: the stack has more than %d ports: narrow its port ranges, or use network_mode: host",
-				name, key, maxPorts)
+		if err := c.ports.addService(serviceRef{name, key}, service, dir); err != nil {
+			return err
 		}
 		for _, path := range textsOf(resolved(entriesOf(service["extends"])["file"])) {
 			if err := c.checkOther(absoluteIn(dir, path), false); err != nil {
@@ -123,6 +122,11 @@ func (c *fileChecker) checkOther(name string, isDeployed bool) error {
 		return err
 	}
 	return c.check(name, data, filepath.Dir(name), isDeployed)
+}
+
+// replacesEarlier reports whether a node, which may be nil, discards the value that it would otherwise be merged with.
+func replacesEarlier(n *yaml.Node) bool {
+	return n != nil && (n.Tag == "!reset" || n.Tag == "!override")
 }
 
 // resolved returns the node that an alias refers to, or else n, which may be nil.
