@@ -27,7 +27,9 @@ func BadValues(on Object, a *api.Annotations) []BadValue { return new(Checker).B
 // Checker finds the bad values of many objects, and checks each distinct value once. The zero value is ready to use.
 type Checker struct {
 	declared []Label
-	results  map[checked]error
+	// byKey are the results of findIn: the zero value for an unknown key.
+	byKey   map[string]Label
+	results map[checked]error
 }
 
 type checked struct{ key, value, stack string }
@@ -36,11 +38,8 @@ type checked struct{ key, value, stack string }
 func (c *Checker) BadValues(on Object, a *api.Annotations) []BadValue {
 	var out []BadValue
 	for _, key := range ownKeys(a.GetLabels()) {
-		if c.declared == nil {
-			c.declared, c.results = All(), map[checked]error{}
-		}
-		l, known := findIn(c.declared, key)
-		if !known || l.check == nil || !slices.Contains(l.On, on) {
+		l := c.declaration(key)
+		if l.check == nil || !slices.Contains(l.On, on) {
 			continue
 		}
 		input := checked{key, a.GetLabels()[key], stackname.OfService(a)}
@@ -54,6 +53,17 @@ func (c *Checker) BadValues(on Object, a *api.Annotations) []BadValue {
 		}
 	}
 	return out
+}
+
+// declaration returns that of a label, or the zero value if it has none.
+func (c *Checker) declaration(key string) Label {
+	if c.declared == nil {
+		c.declared, c.byKey, c.results = All(), map[string]Label{}, map[checked]error{}
+	}
+	if _, done := c.byKey[key]; !done {
+		c.byKey[key], _ = findIn(c.declared, key)
+	}
+	return c.byKey[key]
 }
 
 // NewBadValues returns the bad values that a change introduces. old is nil for a new object.

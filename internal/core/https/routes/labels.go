@@ -133,18 +133,19 @@ func isOption(key string) bool {
 
 // CheckLabel returns an error if the value of one label is invalid, whatever the other labels say.
 func CheckLabel(key, value string) error {
-	_, err := read(map[string]string{key: value})
+	_, err := read(map[string]string{key: value}, []string{key})
 	return err
 }
 
 // Parse reads the labels of a service. After an error, the Spec has no routes, so that a guard that cannot be read never
 // leaves a service open.
 func Parse(labels map[string]string) (Spec, error) {
-	s, err := read(labels)
+	keys := keysWithPrefix(labels, Label)
+	s, err := read(labels, keys)
 	if err != nil {
 		return Spec{}, err
 	}
-	keys := keysWithPrefix(labels, Label+".")
+	keys = slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, Label+".") })
 	for _, key := range keys {
 		if !isOption(key) { // it may be a misspelled guard
 			return Spec{}, fmt.Errorf("label %.80s is unknown: the options are %s; the port belongs in the label %s, as in HOST=8080",
@@ -201,17 +202,23 @@ func optionNames() string {
 	return strings.Join(names, ", ")
 }
 
-func read(labels map[string]string) (Spec, error) {
+// read reads the labels with some keys, which are sorted.
+func read(labels map[string]string, keys []string) (Spec, error) {
 	var s Spec
 	for _, o := range options {
-		if value, set := labels[o.key]; set {
-			if err := o.read(&s, strings.TrimSpace(value)); err != nil {
-				return Spec{}, fmt.Errorf("label %s: %w", o.key, err)
-			}
+		if !slices.Contains(keys, o.key) {
+			continue
+		}
+		if err := o.read(&s, strings.TrimSpace(labels[o.key])); err != nil {
+			return Spec{}, fmt.Errorf("label %s: %w", o.key, err)
 		}
 	}
-	for _, key := range keysWithPrefix(labels, HeaderLabelPrefix) {
-		if err := readHeader(&s, strings.TrimPrefix(key, HeaderLabelPrefix), strings.TrimSpace(labels[key])); err != nil {
+	for _, key := range keys {
+		name, isHeader := strings.CutPrefix(key, HeaderLabelPrefix)
+		if !isHeader {
+			continue
+		}
+		if err := readHeader(&s, name, strings.TrimSpace(labels[key])); err != nil {
 			return Spec{}, fmt.Errorf("label %.100s: %w", key, err)
 		}
 	}

@@ -33,6 +33,9 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 	if s.state == completed || s.state == gaveUp || s.down != nil {
 		return nil
 	}
+	if !slices.ContainsFunc(s.tasks, ended) { // saves an allocation for most slots
+		return nil
+	}
 	var loop crashLoop
 	var longest time.Duration
 	for _, t := range slices.Backward(s.tasks) {

@@ -152,10 +152,10 @@ func noTaskText(v *service) string {
 // routerProblems reports routing nodes that are ready but do not serve all sites, and the lack of any routing node.
 func routerProblems(e *evaluation) []*skepv1.Problem {
 	settings := routes.Settings().Get(e.State)
-	sites := slices.DeleteFunc(slices.Clone(e.sites), func(s routes.Site) bool { return len(s.Routes) == 0 })
 	if !settings.GetEnabled() {
 		return nil
 	}
+	sites := e.servedSites()
 	var nodes []*api.Node
 	switch {
 	case len(sites) > 0:
@@ -206,6 +206,15 @@ func (e *evaluation) siteNetworks(sites []routes.Site) (list []siteNetwork) {
 		}
 	}
 	return list
+}
+
+// servedSites returns the sites that have a route. They must not be modified.
+func (e *evaluation) servedSites() []routes.Site {
+	lacksRoutes := func(s routes.Site) bool { return len(s.Routes) == 0 }
+	if !slices.ContainsFunc(e.sites, lacksRoutes) {
+		return e.sites
+	}
+	return slices.DeleteFunc(slices.Clone(e.sites), lacksRoutes)
 }
 
 // routerFault returns why the router on a node does not serve every network, as a phrase to follow its name, and since
