@@ -95,7 +95,7 @@ func (s selector) selects(service, stack string) bool {
 		stack = s.stack
 	}
 	isAskedFor := (s.service == "" || strings.EqualFold(s.service, service)) && (s.stack == "" || s.stack == stack)
-	return isAskedFor && s.state.Sees(&api.Service{Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: service}}})
+	return isAskedFor && s.state.SeesName(service)
 }
 
 // checkFound returns an error if the service or stack of the query neither exists nor has a history.

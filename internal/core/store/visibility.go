@@ -1,6 +1,9 @@
 package store
 
-import "github.com/skep-dev/skep/internal/core/model"
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
 
 // Visibility is an access scope: the part of the state that a user may read and modify.
 type Visibility interface {
@@ -34,6 +37,11 @@ func (s *Snapshot) Scoped() bool { return s.visibility != nil }
 // Sees reports whether a record is in the snapshot's scope.
 func (s *Snapshot) Sees(o model.Object) bool {
 	return s.visibility == nil || o != nil && s.visibility.Sees(o)
+}
+
+// SeesName reports whether a service of that name would be in the snapshot's scope. It need not exist.
+func (s *Snapshot) SeesName(name string) bool {
+	return s.Sees(&api.Service{Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: name}}})
 }
 
 // As runs fn with the transaction's reads and writes restricted to a scope. Afterwards the transaction is

@@ -154,7 +154,7 @@ func routeCharts(h *skepv1.UsageHistory, r *skepv1.RouteSeries) []chart {
 	errors.Value = counts.format(usagehistory.Total(r.GetErrors()))
 	errors.Note = cell{text("of " + counts.format(usagehistory.Total(r.GetRequests())))}
 	errors.Summary = "Errors: " + errors.Value + " " + errors.Note[0].Text + " requests"
-	if step := slices.IndexFunc(r.GetErrors(), func(n float64) bool { return n > 0 }); step >= 0 {
+	if step := usagehistory.FirstError(r); step >= 0 {
 		errors.Note = append(errors.Note, text(", since "), when(usagehistory.StepTime(h, step)))
 	}
 	requests := newChart(h, "Requests per minute", r.GetPeakRequestsPerMinute(), r.GetPeakRequestsPerMinute(), counts)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/access/teams"
 	"github.com/skep-dev/skep/internal/core/https/hostname"
@@ -32,7 +31,7 @@ func Grants(s *store.Snapshot) []*skepv1.HostGrant {
 	owners := teams.Of(s)
 	return slices.DeleteFunc(slices.Clone(owners.Policy().GetHosts()), func(g *skepv1.HostGrant) bool {
 		return !slices.ContainsFunc(append(owners.Named(g.GetTeam()).GetStacks(), g.GetStack()), func(stack string) bool {
-			return s.Sees(&api.Service{Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: stack + "_any"}}})
+			return s.SeesName(stack + "_any")
 		})
 	})
 }

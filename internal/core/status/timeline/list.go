@@ -98,16 +98,13 @@ func (q Query) matches(e *skepv1.Event) bool {
 
 // visible reports whether an event is in a snapshot's scope. Scopes hold names, so the object need not exist any more.
 func visible(s *store.Snapshot, e *skepv1.Event) bool {
-	holds := func(name string) bool {
-		return s.Sees(&api.Service{Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: name}}})
-	}
 	switch {
 	case !s.Scoped():
 		return true
 	case e.GetService() != "":
-		return holds(e.GetService())
+		return s.SeesName(e.GetService())
 	case e.GetSecret() != "":
-		return holds(e.GetSecret())
+		return s.SeesName(e.GetSecret())
 	case e.GetStack() != "":
 		return s.Sees(&api.Resource{
 			Kind: model.StackKind, Annotations: &api.Annotations{Labels: map[string]string{history.StackLabel: e.GetStack()}},

@@ -78,3 +78,8 @@ func Total[F Figure](series []F) (total float64) {
 	}
 	return total
 }
+
+// FirstError returns the first step in which a request to the route failed, or -1 if none did.
+func FirstError(r *skepv1.RouteSeries) int {
+	return slices.IndexFunc(r.GetErrors(), func(n float64) bool { return n > 0 })
+}

@@ -128,7 +128,7 @@ func usageCells(h *skepv1.UsageHistory, s *skepv1.UsageSeries) []string {
 
 func routeCells(h *skepv1.UsageHistory, r *skepv1.RouteSeries) []string {
 	since := "-"
-	if step := slices.IndexFunc(r.GetErrors(), func(n float64) bool { return n > 0 }); step >= 0 {
+	if step := usagehistory.FirstError(r); step >= 0 {
 		since = stepTime(h, step)
 	}
 	slowest, _ := usagehistory.Peak(r.GetSlowestSeconds())

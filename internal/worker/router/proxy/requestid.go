@@ -25,7 +25,7 @@ func (x *exchange) requestID() string {
 	return newRequestID()
 }
 
-// newRequestID returns 16 random hexadecimal digits. Longer ones measurably slow HTTP/2. An ID is no secret.
+// newRequestID returns 16 random hexadecimal digits. An ID is no secret.
 func newRequestID() string {
 	var random [8]byte
 	binary.LittleEndian.PutUint64(random[:], rand.Uint64())

@@ -209,7 +209,8 @@ func (x *exchange) writeHeader(status int) {
 	x.w.WriteHeader(status)
 }
 
-// expectProgress limits the time that the client may take to accept what is written next.
+// expectProgress limits the time that the client may take to accept what is written next. Its first call marks the
+// beginning of the response.
 func (x *exchange) expectProgress() {
 	pause := progressTimeout
 	if x.route != nil && x.route.service.DownloadPause > 0 {
