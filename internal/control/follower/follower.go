@@ -142,8 +142,9 @@ func await(ctx context.Context, cursor *replica.Cursor, ids map[string]bool, wak
 		for _, e := range events {
 			old, _ := e.Old.(*api.Service)
 			service, _ := e.New.(*api.Service)
-			if (autoupdate.Follows(old.GetSpec()) || autoupdate.Follows(service.GetSpec())) &&
-				(autoupdate.Busy(old) != autoupdate.Busy(service) || !proto.Equal(old.GetSpec(), service.GetSpec())) {
+			isFollowed := autoupdate.Follows(old.GetSpec()) || autoupdate.Follows(service.GetSpec())
+			isBusyChanged := autoupdate.Busy(old) != autoupdate.Busy(service)
+			if isFollowed && (isBusyChanged || !proto.Equal(old.GetSpec(), service.GetSpec())) {
 				ids[e.ID()], due = true, true
 			}
 		}

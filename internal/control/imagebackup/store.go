@@ -128,9 +128,11 @@ func (s *storing) add(ctx context.Context, d ocispec.Descriptor, isList bool) er
 	tags := []string{backups.SwarmTag + "=" + s.swarmID, blobTag + "=" + d.Digest.String()}
 	stored, err := s.repo.Backup(ctx, restic.Source{Stream: out, Name: blobFile}, tags)
 	_ = out.Close() // it never fails
-	if readErr := <-read; model.KindOf(readErr) == model.NotFound {
+	readErr := <-read
+	if model.KindOf(readErr) == model.NotFound {
 		return readErr
-	} else if err = cmp.Or(err, readErr); err != nil {
+	}
+	if err := cmp.Or(err, readErr); err != nil {
 		return model.Errorf(model.Internal, "store layer %s: %v", d.Digest, err)
 	}
 	s.layers = append(s.layers, layer{d.Digest, int64(stored.Bytes), stored.ID})

@@ -137,9 +137,9 @@ func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Ch
 					}
 					if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
 						n := tx.Snapshot().Node(t.GetNodeId())
-						if !model.TakesTasks(n) && !volumespec.KeepsUntilMoved(n, t.GetServiceAnnotations(), t.GetSpec()) ||
-							!netspec.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) ||
-							volumes.AwaitedRestore(tx.Snapshot(), t, t.GetNodeId()) != "" {
+						isUnavailable := !model.TakesTasks(n) && !volumespec.KeepsUntilMoved(n, t.GetServiceAnnotations(), t.GetSpec())
+						lacksPolicies := !netspec.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t)
+						if isUnavailable || lacksPolicies || volumes.AwaitedRestore(tx.Snapshot(), t, t.GetNodeId()) != "" {
 							back = append(back, tx.Snapshot().Task(t.GetId()))
 							continue
 						}

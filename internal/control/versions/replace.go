@@ -146,8 +146,8 @@ func startOf(tx *store.Tx, s *api.Service, kind skepv1.Rollout_Kind, read *api.V
 // and so do those whose update is paused or was rolled back.
 func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) bool {
 	isControlled := slices.ContainsFunc(slices.Collect(maps.Keys(spec.GetAnnotations().GetLabels())), controlled.Label)
-	if !isControlled || !history.Same(s.GetSpec(), spec) ||
-		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[workload.ScheduleLabel] == "" {
+	isUnscheduledJob := model.IsJob(spec) && spec.GetAnnotations().GetLabels()[workload.ScheduleLabel] == ""
+	if !isControlled || isUnscheduledJob || !history.Same(s.GetSpec(), spec) {
 		return false
 	}
 	r := rollout.CurrentOf(state, s)

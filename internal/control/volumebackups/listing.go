@@ -181,7 +181,8 @@ func newest(list []*listing, selector *skepv1.BackupSelector, fits func(*skepv1.
 			isAllowed := strings.HasPrefix(b.GetSnapshot(), strings.ToLower(selector.GetSnapshot())) &&
 				(selector.GetAt() == nil || !at.After(selector.GetAt().AsTime()))
 			isPassedOver := b.GetEarlierGeneration() && selector != nil && selector.GetSnapshot() == ""
-			if isAllowed && !isPassedOver && fits(b) && (best == nil || at.After(last)) {
+			isCandidate := isAllowed && !isPassedOver && fits(b)
+			if isCandidate && (best == nil || at.After(last)) {
 				best, last = l, at
 			}
 		}

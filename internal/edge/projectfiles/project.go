@@ -43,8 +43,11 @@ func openProject(ctx context.Context, dir string, checkout Checkout) (*project, 
 	p, top := &project{watched: checkout.Watched}, checkout.Root
 	if top == "" {
 		top, p.index = findRepository(ctx, dir)
-	} else if top, err = filepath.EvalSymlinks(top); err != nil {
-		return nil, err
+	} else {
+		top, err = filepath.EvalSymlinks(top)
+		if err != nil {
+			return nil, err
+		}
 	}
 	rel, err := filepath.Rel(top, dir)
 	p.dir = filepath.ToSlash(rel)

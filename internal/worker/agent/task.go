@@ -348,8 +348,11 @@ func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	var id string
 	if c != nil {
 		id = c.ID
-	} else if id, err = m.pullAndCreate(ctx, task); err != nil {
-		return nil, err
+	} else {
+		id, err = m.pullAndCreate(ctx, task)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if err := m.checkBeforeCommit(ctx, task); err != nil {
 		return nil, err

@@ -49,8 +49,12 @@ func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uin
 		changing = m.GetType() != skepv1.TreeMessage_END
 		if changing {
 			err = w.apply(conn, m)
-		} else if err = w.endRound(ctx); err == nil {
-			if err = hooks.Complete(w.index.manifest); err == nil {
+		} else {
+			err = w.endRound(ctx)
+			if err == nil {
+				err = hooks.Complete(w.index.manifest)
+			}
+			if err == nil {
 				err = conn.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: w.index.digest()})
 			}
 		}

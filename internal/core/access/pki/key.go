@@ -275,9 +275,10 @@ func decryptPKCS8(data, kek []byte) ([]byte, error) {
 	}
 	pbes2, kdf, aes256cbc := oids()
 	p := info.Algorithm.Params
-	if !info.Algorithm.ID.Equal(pbes2) || !p.KDF.ID.Equal(kdf) || !p.Scheme.ID.Equal(aes256cbc) ||
-		len(p.Scheme.IV) != aes.BlockSize || len(info.Data) == 0 || len(info.Data)%aes.BlockSize != 0 ||
-		p.KDF.Params.Iterations < 1 || p.KDF.Params.Iterations > maxIterations {
+	hasKnownAlgorithms := info.Algorithm.ID.Equal(pbes2) && p.KDF.ID.Equal(kdf) && p.Scheme.ID.Equal(aes256cbc)
+	hasWholeBlocks := len(p.Scheme.IV) == aes.BlockSize && len(info.Data) > 0 && len(info.Data)%aes.BlockSize == 0
+	hasValidIterations := p.KDF.Params.Iterations >= 1 && p.KDF.Params.Iterations <= maxIterations
+	if !hasKnownAlgorithms || !hasWholeBlocks || !hasValidIterations {
 		return nil, model.Errorf(model.Invalid, "encrypted private key of an unsupported kind")
 	}
 	block, err := keyCipher(kek, p.KDF.Params.Salt, p.KDF.Params.Iterations)

@@ -176,8 +176,9 @@ func CheckCross(old, to *Root, cross []byte, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if len(certs) != 1 || !certs[0].IsCA || !bytes.Equal(certs[0].RawSubject, to.Certs[0].RawSubject) ||
-		!bytes.Equal(certs[0].RawSubjectPublicKeyInfo, to.Certs[0].RawSubjectPublicKeyInfo) {
+	isOneCA := len(certs) == 1 && certs[0].IsCA
+	hasSameSubject := isOneCA && bytes.Equal(certs[0].RawSubject, to.Certs[0].RawSubject)
+	if !hasSameSubject || !bytes.Equal(certs[0].RawSubjectPublicKeyInfo, to.Certs[0].RawSubjectPublicKeyInfo) {
 		return model.Errorf(model.Invalid, "the cross-signed certificate does not match the new root")
 	}
 	_, err = old.Verify(cross, now)

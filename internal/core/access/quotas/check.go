@@ -43,8 +43,9 @@ func check(s *store.Snapshot, events []model.Event, q Quota) error {
 		}
 		old, _ := e.Old.(*api.Service)
 		missing := missingLimits(q, service.GetSpec())
-		if len(missing) > 0 && (old == nil || TasksOf(s, service.GetSpec()) > TasksOf(s, old.GetSpec()) ||
-			slices.ContainsFunc(missing, func(a Amount) bool { return !slices.Contains(missingLimits(q, old.GetSpec()), a) })) {
+		isNewlyMissing := func(a Amount) bool { return !slices.Contains(missingLimits(q, old.GetSpec()), a) }
+		grows := func() bool { return old == nil || TasksOf(s, service.GetSpec()) > TasksOf(s, old.GetSpec()) }
+		if len(missing) > 0 && (grows() || slices.ContainsFunc(missing, isNewlyMissing)) {
 			return missingLimitError(changed, q, missing[0])
 		}
 	}

@@ -140,7 +140,9 @@ func readTeam(t *skepv1.Team) (*skepv1.Team, error) {
 		t.Nodes[i] = strings.TrimSpace(text)
 	}
 	l := t.GetTaskLimits()
-	if l.GetNanoCpus() != 0 && l.GetNanoCpus() < minNanoCPUs || l.GetMemoryBytes() != 0 && l.GetMemoryBytes() < minMemory || l.GetPids() < 0 {
+	hasTooFewCPUs := l.GetNanoCpus() != 0 && l.GetNanoCpus() < minNanoCPUs
+	hasTooLittleMemory := l.GetMemoryBytes() != 0 && l.GetMemoryBytes() < minMemory
+	if hasTooFewCPUs || hasTooLittleMemory || l.GetPids() < 0 {
 		return nil, model.Invalidf("%s: no task can start with the limits %s: allow at least 0.01 CPUs and 6m", what, DescribeTaskLimits(l))
 	}
 	if DescribeTaskLimits(l) == "" {

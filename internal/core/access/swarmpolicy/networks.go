@@ -24,8 +24,8 @@ func ClosedBy(owners teams.Owners, network string) *skepv1.ClosedNetworks {
 
 func closedBy(owners teams.Owners, network string, warn bool) *skepv1.ClosedNetworks {
 	for _, c := range owners.Policy().GetClosedNetworks() {
-		if c.GetWarn() == warn && (c.GetNetwork() == "" || fold(c.GetNetwork()) == fold(network)) &&
-			owners.Restricts(c.GetTeam(), c.GetStack(), network) {
+		namesNetwork := c.GetNetwork() == "" || fold(c.GetNetwork()) == fold(network)
+		if c.GetWarn() == warn && namesNetwork && owners.Restricts(c.GetTeam(), c.GetStack(), network) {
 			return c
 		}
 	}

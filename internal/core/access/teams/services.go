@@ -56,7 +56,8 @@ func (o Owners) FillLimits(old, spec *api.ServiceSpec) {
 	has, reserved := task.GetResources().GetLimits(), task.GetResources().GetReservations()
 	cpus, memory := has.GetNanoCpus(), has.GetMemoryBytes()
 	options, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
-	if cpus == 0 && limits.GetNanoCpus() > 0 && (err != nil || options.CPUQuota <= 0 && options.CPUPeriod <= 0) {
+	hasOwnQuota := err == nil && (options.CPUQuota > 0 || options.CPUPeriod > 0)
+	if cpus == 0 && limits.GetNanoCpus() > 0 && !hasOwnQuota {
 		cpus = max(limits.GetNanoCpus(), reserved.GetNanoCpus())
 	}
 	if memory == 0 && limits.GetMemoryBytes() > 0 {

@@ -173,8 +173,8 @@ else exec "$0" -c "$1"; fi`
 
 // withPipefail makes a shell command fail if any command of a pipeline does. Other commands are returned as they are.
 func withPipefail(command []string) []string {
-	if len(command) != 3 || !slices.Contains([]string{"sh", "ash", "dash", "bash"}, path.Base(command[0])) || command[1] != "-c" ||
-		!strings.Contains(command[2], "|") {
+	isShellScript := len(command) == 3 && slices.Contains([]string{"sh", "ash", "dash", "bash"}, path.Base(command[0])) && command[1] == "-c"
+	if !isShellScript || !strings.Contains(command[2], "|") {
 		return command
 	}
 	return []string{command[0], "-c", pipefail, command[0], command[2]}

@@ -136,7 +136,10 @@ func (c selection) place(m *api.Mount, targets []*skepv1.BackupTarget) *skepv1.P
 	}
 	if p.Reason = c.exclusion(p); p.GetReason() != "" {
 		p.Coverage = skepv1.Place_EXCLUDED
-	} else if p.Reason, p.Remedy = c.obstacle(p, m); p.GetReason() == "" {
+		return p
+	}
+	p.Reason, p.Remedy = c.obstacle(p, m)
+	if p.GetReason() == "" {
 		p.Coverage = skepv1.Place_COVERED
 	}
 	return p

@@ -27,7 +27,8 @@ func AwaitedBy(s *store.Snapshot, job *api.Service) (name string) {
 		spec := service.GetSpec()
 		isHeld := len(Awaited(s, r, spec, 0)) > 0 || ImageOf(r, spec, IsDue) != nil
 		isServer := !workload.RunsToCompletion(spec) && (spec.GetReplicated() == nil || model.Replicas(spec) > 0)
-		if service.GetId() == job.GetId() && isHeld || isServer && (isHeld || awaitsStart(s, service, began)) {
+		isHeldJob := service.GetId() == job.GetId() && isHeld
+		if isHeldJob || isServer && (isHeld || awaitsStart(s, service, began)) {
 			name = model.NameOf(service)
 		}
 	}

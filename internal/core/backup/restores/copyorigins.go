@@ -326,7 +326,8 @@ func (m *matching) checkLeftOut() error {
 	var names []string
 	for _, o := range m.origins {
 		isTaken := m.taken[o.name] != "" || o.isDirectory() && m.directoryAt(o.name).GetFile() // a file comes from the project
-		if m.IsNew && !isTaken && !o.mount.GetReadonly() && !volumespec.IsImplicit(o.mount) && !slices.Contains(names, o.name) {
+		holdsData := !o.mount.GetReadonly() && !volumespec.IsImplicit(o.mount)
+		if m.IsNew && !isTaken && holdsData && !slices.Contains(names, o.name) {
 			names = append(names, o.name)
 		}
 	}

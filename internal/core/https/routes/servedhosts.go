@@ -65,7 +65,9 @@ func ServedHostsOf(s *store.Snapshot, sites []Site) []ServedHost {
 		}
 		for _, host := range site.Hosts() {
 			whole := slices.ContainsFunc(site.Routes, func(r *skepv1.Route) bool { return Address(r) == host })
-			if known, ok := byHost[host]; !ok || known.Secret == nil && site.Certificate != "" || known.Own == "" && whole {
+			known, ok := byHost[host]
+			isBetter := !ok || known.Secret == nil && site.Certificate != "" || known.Own == "" && whole
+			if isBetter {
 				byHost[host] = &ServedHost{
 					Host: host, Service: site.Name(), Own: site.Certificate, Secret: site.CertificateSecret,
 					Tenant: site.Tenant, WeeklyLimit: limit,

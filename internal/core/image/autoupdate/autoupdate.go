@@ -83,7 +83,8 @@ func Check(spec *api.ServiceSpec) error {
 // KeepImage gives an update the image that a service has followed its tag to, if the update has no digest or only
 // repeats the one in an unchanged compose file. A redeployment would otherwise undo the followed updates.
 func KeepImage(old, spec *api.ServiceSpec) {
-	if !Follows(old) || !Follows(spec) || Tag(spec) == "" || Tag(old) != Tag(spec) || imagecopies.Digest(imageOf(old)) == "" {
+	followsSameTag := Follows(old) && Follows(spec) && Tag(spec) != "" && Tag(old) == Tag(spec)
+	if !followsSameTag || imagecopies.Digest(imageOf(old)) == "" {
 		return
 	}
 	digest, inFile := imagecopies.Digest(imageOf(spec)), spec.GetAnnotations().GetLabels()[stackImageLabel]
@@ -163,8 +164,10 @@ func rolledBack(known []string, revisions []history.Revision) []string {
 	for _, r := range slices.Backward(revisions) {
 		digest := imagecopies.Digest(imageOf(r.Spec))
 		known = slices.DeleteFunc(known, func(d string) bool { return d == digest })
-		if n := len(earlier); n > 0 && earlier[n-1] != digest && earlier[n-1] != "" && r.Who != Author &&
-			(r.Who == history.AutomaticRollback || slices.Contains(earlier, digest)) {
+		n := len(earlier)
+		replacesImage := n > 0 && earlier[n-1] != digest && earlier[n-1] != ""
+		isRollback := r.Who == history.AutomaticRollback || slices.Contains(earlier, digest)
+		if replacesImage && r.Who != Author && isRollback {
 			known = append([]string{earlier[n-1]}, known...)
 		}
 		earlier = append(earlier, digest)

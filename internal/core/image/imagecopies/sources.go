@@ -63,8 +63,9 @@ func (s *Sources) Start(nodeID string, failed []string, usable func(nodeID strin
 	}
 	d := &Download{node: n}
 	for _, other := range s.nodes {
-		if other == n || other.failed || other.depth() >= maxDepth || d.from != nil && !other.better(d.from) ||
-			slices.Contains(failed, other.id) || n.serving > 0 && other.behind(n) || !usable(other.id) {
+		canServe := other != n && !other.failed && other.depth() < maxDepth && !slices.Contains(failed, other.id)
+		isBetter := canServe && (d.from == nil || other.better(d.from))
+		if !isBetter || n.serving > 0 && other.behind(n) || !usable(other.id) {
 			continue
 		}
 		if d.from = other; other.serving == 0 && !other.manager && other.depth() == 0 {

@@ -42,7 +42,8 @@ func All(s *store.Snapshot) []*skepv1.RegistryLogin { return records().List(s, "
 // Registry returns the registry of an image reference, following Docker's rules.
 func Registry(image string) string {
 	first, _, ok := strings.Cut(image, "/")
-	if !ok || !strings.ContainsAny(first, ".:") && first != "localhost" && strings.ToLower(first) == first || first == "index.docker.io" {
+	isHost := strings.ContainsAny(first, ".:") || first == "localhost" || strings.ToLower(first) != first
+	if !ok || !isHost || first == "index.docker.io" {
 		return Hub
 	}
 	return first

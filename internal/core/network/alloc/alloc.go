@@ -329,8 +329,8 @@ func (g *grant) undo(n int) {
 // setCluster loads the default address pools. They change only when a swarm is initialized.
 func (s *State) setCluster(c *api.Cluster) {
 	s.choosesWireGuard = netspec.ChoosesWireGuard(c.GetSpec())
-	if s.ula != nil && c.GetId() == s.cluster.GetId() && c.GetSubnetSize() == s.cluster.GetSubnetSize() &&
-		strings.Join(c.GetDefaultAddressPool(), ",") == strings.Join(s.cluster.GetDefaultAddressPool(), ",") {
+	hasSamePool := strings.Join(c.GetDefaultAddressPool(), ",") == strings.Join(s.cluster.GetDefaultAddressPool(), ",")
+	if s.ula != nil && c.GetId() == s.cluster.GetId() && c.GetSubnetSize() == s.cluster.GetSubnetSize() && hasSamePool {
 		return
 	}
 	s.cluster, s.auto = c, nil

@@ -59,7 +59,8 @@ func (s *State) Service(v *api.Service, tasks ...*api.Task) (*api.Service, error
 	have := v.GetEndpoint()
 	// A service that needs neither ports nor addresses is left unchanged, so that a client that has just read it can
 	// update it without a version conflict.
-	if have == nil && len(want.GetPorts()) == 0 && len(want.GetVirtualIps()) == 0 || have != nil && proto.Equal(want, have) {
+	needsNone := len(want.GetPorts()) == 0 && len(want.GetVirtualIps()) == 0
+	if have == nil && needsNone || have != nil && proto.Equal(want, have) {
 		return nil, nil //nolint:nilnil // documented
 	}
 	v = model.Clone(v)
@@ -146,8 +147,9 @@ func protocolOf(p *api.PortConfig) string { return strings.ToLower(p.GetProtocol
 func (g *grant) former(v *api.Service, p *api.PortConfig, pool *pool, given map[claim]bool) (uint64, bool) {
 	for _, old := range v.GetEndpoint().GetPorts() {
 		n := uint64(old.GetPublishedPort())
-		if n != 0 && !given[claim{pool, n}] && old.GetName() == p.GetName() && old.GetProtocol() == p.GetProtocol() &&
-			old.GetTargetPort() == p.GetTargetPort() && old.GetPublishMode() == p.GetPublishMode() && g.want(pool, n) {
+		isSamePort := old.GetName() == p.GetName() && old.GetProtocol() == p.GetProtocol() &&
+			old.GetTargetPort() == p.GetTargetPort() && old.GetPublishMode() == p.GetPublishMode()
+		if n != 0 && isSamePort && !given[claim{pool, n}] && g.want(pool, n) {
 			return n, true
 		}
 	}

@@ -217,7 +217,8 @@ func (s *State) Node(v *api.Node, others ...string) (*api.Node, error) {
 	var failed error
 	for _, id := range ids {
 		n := s.networks[id]
-		if n == nil || !n.ready() || !n.overlay() || model.Foreign(v.GetDescription()) && netspec.Unshared(n.record) != "" {
+		isReadyOverlay := n != nil && n.ready() && n.overlay()
+		if !isReadyOverlay || model.Foreign(v.GetDescription()) && netspec.Unshared(n.record) != "" {
 			continue
 		}
 		var present []string

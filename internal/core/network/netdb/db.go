@@ -115,8 +115,9 @@ func (d *DB) NodeUp(name, addr string, now time.Time) {
 func (d *DB) evict() bool {
 	var oldest string
 	for name, n := range d.nodes {
-		if o := d.nodes[oldest]; !n.listed && n.standing != active &&
-			(o == nil || n.standing > o.standing || n.standing == o.standing && n.since.Before(o.since)) {
+		o := d.nodes[oldest]
+		isOlder := o == nil || n.standing > o.standing || n.standing == o.standing && n.since.Before(o.since)
+		if !n.listed && n.standing != active && isOlder {
 			oldest = name
 		}
 	}

@@ -107,7 +107,8 @@ func (d *DB) handleTableEvent(e *networkdb.TableEvent, syncing bool, now time.Ti
 		return
 	}
 	d.putRow(network, k, r)
-	if !relay || !m.synced || syncing && len(m.queue) > relaysWhileSyncing || d.nodes[r.owner].standing != active {
+	isQueueFull := syncing && len(m.queue) > relaysWhileSyncing
+	if !relay || !m.synced || isQueueFull || d.nodes[r.owner].standing != active {
 		return
 	}
 	if !m.queue.put(k, encode(networkdb.MessageType_TABLE_EVENT, e), false) {

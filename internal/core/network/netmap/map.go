@@ -218,7 +218,9 @@ func (m *Map) toAll() []Notice {
 func (m *Map) putForeign(id string, stored *api.Node) []Notice {
 	was, known := m.foreign[id]
 	is := engine{stored.GetStatus().GetAddr(), stored.GetStatus().GetState() == api.NodeStatus_READY}
-	if foreign := model.Foreign(stored.GetDescription()); !foreign && !known || foreign && known && was == is {
+	foreign := model.Foreign(stored.GetDescription())
+	isUnchanged := foreign == known && (!foreign || was == is)
+	if isUnchanged {
 		return nil
 	}
 	some, before := len(m.foreign) > 0, m.gossipers
@@ -424,8 +426,8 @@ func (m *Map) putService(id string, stored *api.Service) []Notice {
 		next = &service{stored: stored}
 		next.record, next.networks = serviceRecord(stored, m.policies.owners)
 		next.wishes = wishesOf(stored.GetSpec().GetAnnotations(), m.policies.owners)
-		if known != nil && proto.Equal(known.record, next.record) && slices.Equal(known.networks, next.networks) &&
-			known.wishes.labels == next.wishes.labels {
+		hasSameRecord := known != nil && proto.Equal(known.record, next.record)
+		if hasSameRecord && slices.Equal(known.networks, next.networks) && known.wishes.labels == next.wishes.labels {
 			known.stored = stored
 			return nil
 		}
@@ -481,8 +483,8 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 	}
 	notices := slices.Concat(policies, m.setTask(id, t, n), m.noteReplacement(id, old, t))
 	// The endpoints of an unready task may not change when it is to stop, but it waits until the nodes confirm an update.
-	if old.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(old) &&
-		old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING {
+	isToStop := old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING
+	if isToStop && old.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(old) {
 		for network := range m.tasks[id] {
 			notices = append(notices, m.toMembers(network, Key{Kind: Endpoint, Network: network, ID: id})...)
 		}

@@ -36,7 +36,8 @@ func ownNames(t *api.Task, stored *api.Node) []string {
 // that are older than the team.
 func filterNames(e *skepv1.OverlayEndpoint, t *api.Task, n *api.Network, owners teams.Owners) {
 	tenant, host := owners.Tenant(t.GetServiceAnnotations().GetName()), owners.Tenant(model.NameOf(n))
-	if tenant == "" || model.Ingress(n) || !netspec.Shared(n) && (host == "" || host == tenant) {
+	isGuest := netspec.Shared(n) || host != "" && host != tenant
+	if tenant == "" || model.Ingress(n) || !isGuest {
 		return
 	}
 	foreign := func(name string) bool { return owners.Tenant(name) != tenant }

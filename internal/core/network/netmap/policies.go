@@ -179,7 +179,10 @@ func (m *Map) ran(old, t *api.Task) []Notice {
 	}
 	if is {
 		r.on[node]++
-	} else if r.on[node]--; r.on[node] <= 0 {
+	} else {
+		r.on[node]--
+	}
+	if r.on[node] <= 0 {
 		delete(r.on, node)
 	}
 	if len(r.on) == 0 {
@@ -202,7 +205,8 @@ func (m *Map) decide(services []string) []Notice {
 			continue
 		}
 		record, known := m.policyRecord(id), m.policies.records[id]
-		if record == nil && known == nil || record != nil && known != nil && proto.Equal(known, record) {
+		isUnchanged := record == nil && known == nil || record != nil && known != nil && proto.Equal(known, record)
+		if isUnchanged {
 			continue
 		}
 		nodes := map[string]bool{}

@@ -182,9 +182,12 @@ func (w Routes) Count(vni uint32) int {
 		if !a.Is4() {
 			continue
 		}
-		if e, in := w.among(a, at); e == nil || in != vni {
+		e, in := w.among(a, at)
+		if e == nil || in != vni {
 			continue
-		} else if n += 2; e.v6.IsValid() {
+		}
+		n += 2
+		if e.v6.IsValid() {
 			n++
 		}
 	}

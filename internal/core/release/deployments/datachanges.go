@@ -84,7 +84,8 @@ func lastWorking(revisions []history.StackRevision, h *skepv1.DeploymentHistory)
 		}
 	}
 	for _, r := range revisions {
-		if !r.Incomplete && (last == nil || isAccepted(last) || r.IsRollback || r.Number <= last.GetRevision()) {
+		mayWork := last == nil || isAccepted(last) || r.IsRollback || r.Number <= last.GetRevision()
+		if !r.Incomplete && mayWork {
 			return r.Number
 		}
 	}

@@ -237,8 +237,8 @@ func RecordRollbacks(tx *store.Tx) error {
 	for _, e := range tx.Events() {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)
-		if before == nil || after == nil || before.GetSpecVersion().GetIndex() == after.GetSpecVersion().GetIndex() ||
-			rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
+		hasNewSpec := before != nil && after != nil && before.GetSpecVersion().GetIndex() != after.GetSpecVersion().GetIndex()
+		if !hasNewSpec || rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
 			continue
 		}
 		known := Of(tx.Snapshot(), before.GetId())

@@ -137,7 +137,8 @@ func (sc *scope) checkNotRepeated() error {
 	})
 	last := append(deployments.Summaries(sc.s, sc.Stack), nil)[0]
 	wasOfOneService := last.GetRollback().GetService() != "" // the rollback of its stack is another command
-	if !r.IsRollback || r.Who == history.AutomaticRollback || hasFailure || wasOfOneService || sc.isBeingDeployed() {
+	isManualRollback := r.IsRollback && r.Who != history.AutomaticRollback
+	if !isManualRollback || hasFailure || wasOfOneService || sc.isBeingDeployed() {
 		return nil
 	}
 	text := sc.subject() + " has already been rolled back, so nothing was changed: name a revision from `skep history " + sc.name() + "`"

@@ -91,8 +91,9 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		return nil
 	}
 	since, began := timeOf(p.GetSince()), timeOf(list[good-1].At)
-	if since.Before(began.Add(-time.Second)) && !v.failedUpdate() || e.failedBefore(v, began) ||
-		!v.failedUpdate() && p.GetCode() != problemcode.UpdateBlocked && since.Sub(v.appliedAt(list[suspect])) > proven {
+	isOlderThanChange := since.Before(began.Add(-time.Second)) && !v.failedUpdate() || e.failedBefore(v, began)
+	isOfUpdate := v.failedUpdate() || p.GetCode() == problemcode.UpdateBlocked
+	if isOlderThanChange || !isOfUpdate && since.Sub(v.appliedAt(list[suspect])) > proven {
 		return nil
 	}
 	r := list[suspect]

@@ -128,7 +128,8 @@ func (e *evaluation) judgeWaiting(v *service) {
 func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api.Task) {
 	for _, s := range v.slots {
 		next := e.incoming(v.record, s)
-		if s.state != serving || next == s.task || !wanted(next) || ended(next) || workload.Moves(next) != "" || !e.current(v.record, next) {
+		awaitsReplacement := s.state == serving && next != s.task && wanted(next) && !ended(next)
+		if !awaitsReplacement || workload.Moves(next) != "" || !e.current(v.record, next) {
 			continue
 		}
 		if reason.OfTask(next).Has(reason.NoFreeAddress) && e.freesAddress(v, reason.OfTask(next).Subject) {
@@ -150,7 +151,8 @@ func (e *evaluation) freesAddress(v *service, network string) bool {
 	for t := range e.State.TasksByService(v.GetId()) {
 		n := e.State.Node(t.GetNodeId())
 		overdue := e.lasted(timeOf(t.GetMeta().GetUpdatedAt()), orch.Grace(t)+stuckAfter)
-		if !wanted(t) && !ended(t) && !overdue && n != nil && !isDown(n) && slices.ContainsFunc(t.GetNetworks(), inNetwork) {
+		isStopping := !wanted(t) && !ended(t) && !overdue
+		if isStopping && n != nil && !isDown(n) && slices.ContainsFunc(t.GetNetworks(), inNetwork) {
 			return true
 		}
 	}

@@ -163,8 +163,9 @@ func (d *decision) attach() {
 		same := func(st *api.VolumePublishStatus) bool {
 			return st.GetNodeId() == node || st.GetPublishContext()[driverNodeKey] == info.GetNodeId() && d.ending(st)
 		}
-		if info == nil || n.GetStatus().GetState() != api.NodeStatus_READY || slices.ContainsFunc(d.v.GetPublishStatus(), same) ||
-			Exclusive(d.v.GetSpec().GetAccessMode()) && len(d.v.GetPublishStatus()) > 0 {
+		isNodeReady := info != nil && n.GetStatus().GetState() == api.NodeStatus_READY
+		isTaken := Exclusive(d.v.GetSpec().GetAccessMode()) && len(d.v.GetPublishStatus()) > 0
+		if !isNodeReady || isTaken || slices.ContainsFunc(d.v.GetPublishStatus(), same) {
 			continue
 		}
 		d.v.PublishStatus = append(d.v.PublishStatus, &api.VolumePublishStatus{NodeId: node, PublishContext: map[string]string{

@@ -258,7 +258,10 @@ func (r *Request) On(n *api.Node) ([]*api.VolumeAttachment, Fit) {
 			taken := func(a *api.VolumeAttachment) bool { return a.GetId() == v.GetId() }
 			if strings.HasPrefix(m.GetSource(), volumespec.GroupPrefix) && slices.ContainsFunc(chosen, taken) {
 				best = max(best, OnAnotherNode)
-			} else if best = max(best, r.fit(v, n, chosen)); best == Fits {
+				continue
+			}
+			best = max(best, r.fit(v, n, chosen))
+			if best == Fits {
 				chosen = append(chosen, &api.VolumeAttachment{Id: v.GetId(), Source: m.GetSource(), Target: m.GetTarget()})
 				break
 			}

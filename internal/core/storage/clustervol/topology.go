@@ -65,8 +65,8 @@ func Controller(nodes iter.Seq[*api.Node], v *api.Volume) *api.Node {
 	}
 	var best *api.Node
 	for n := range nodes {
-		if n.GetStatus().GetState() == api.NodeStatus_READY && slices.ContainsFunc(n.GetDescription().GetEngine().GetPlugins(), runs) &&
-			(best == nil || cmp.Or(cmp.Compare(rank(n), rank(best)), cmp.Compare(n.GetId(), best.GetId())) < 0) {
+		runsPlugin := n.GetStatus().GetState() == api.NodeStatus_READY && slices.ContainsFunc(n.GetDescription().GetEngine().GetPlugins(), runs)
+		if runsPlugin && (best == nil || cmp.Or(cmp.Compare(rank(n), rank(best)), cmp.Compare(n.GetId(), best.GetId())) < 0) {
 			best = n
 		}
 	}

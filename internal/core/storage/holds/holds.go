@@ -97,7 +97,8 @@ func (holds Holds) Why(service, nodeID string, places []string) (text string) {
 	for _, h := range holds {
 		isNamed := h.GetAll() || slices.ContainsFunc(h.GetServices(), func(name string) bool { return strings.EqualFold(name, service) })
 		isThere := nodeID == "" || h.GetNodeId() == "" || h.GetNodeId() == nodeID
-		if (isNamed || isThere && Overlap(h.GetPlaces(), places)) && (text == "" || !h.GetPartial()) {
+		applies := isNamed || isThere && Overlap(h.GetPlaces(), places)
+		if applies && (text == "" || !h.GetPartial()) {
 			text = h.GetText()
 		}
 	}

@@ -92,7 +92,9 @@ func DrainsOf(s *store.Snapshot, services iter.Seq[*api.Service]) []Drain {
 			continue
 		}
 		d := Drain{Record: record}
-		if t := Last(all, record); t != nil && (!Ended(t) || t.GetDrain() && t.GetStep() == skepv1.VolumeTransfer_FAILED && !t.GetCanceled()) {
+		t := Last(all, record)
+		isFailedDrain := t.GetDrain() && t.GetStep() == skepv1.VolumeTransfer_FAILED && !t.GetCanceled()
+		if t != nil && (!Ended(t) || isFailedDrain) {
 			d.Last = t
 		}
 		if i := slices.IndexFunc(all, func(t *skepv1.VolumeTransfer) bool { return occupies(t, record) }); i >= 0 {

@@ -143,8 +143,9 @@ func checkOutsiders(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		}
 		slot := &skepv1.Slot{Service: task.GetServiceAnnotations().GetName(), Slot: task.GetSlot()}
 		spec := s.Service(task.GetServiceId()).GetSpec()
-		if task.GetDesiredState() > api.TaskState_COMPLETE || !model.HoldsResources(task) || Involves(t, slot) ||
-			model.IsJob(spec) || volumes.Tracked(spec) && !model.Started(task) { // the latter follows
+		isActive := task.GetDesiredState() <= api.TaskState_COMPLETE && model.HoldsResources(task)
+		followsData := volumes.Tracked(spec) && !model.Started(task)
+		if !isActive || Involves(t, slot) || model.IsJob(spec) || followsData {
 			continue
 		}
 		for _, m := range expand(task, s.Node(t.GetFromNodeId())) {

@@ -145,7 +145,8 @@ func GiveUpPartial(tx *store.Tx, service string) (places []string, _ error) {
 	s := tx.Snapshot()
 	for _, h := range holds.List(s) {
 		t := records().Get(s.Whole(), h.GetOwner()+"/"+h.GetId())
-		if !h.GetPartial() || h.GetStack() != "" || !strings.EqualFold(h.GetOwner(), service) || t != nil && !Ended(t) {
+		isOwnPartial := h.GetPartial() && h.GetStack() == "" && strings.EqualFold(h.GetOwner(), service)
+		if !isOwnPartial || t != nil && !Ended(t) {
 			continue
 		}
 		if err := holds.Remove(tx, h.GetOwner(), h.GetId()); err != nil {

@@ -119,8 +119,8 @@ var ErrChanged = &model.Error{Kind: model.Conflict, Text: "the transfer has chan
 func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 	s := tx.Snapshot()
 	t := Reload(s, seen)
-	if !Proceeding(t) || t.GetStep() != seen.GetStep() || Check(s, t) != "" || AwaitedPart(s, t) != "" ||
-		t.GetStep() == skepv1.VolumeTransfer_COPYING && Obstacle(s, t) != "" {
+	canProceed := Proceeding(t) && t.GetStep() == seen.GetStep() && Check(s, t) == "" && AwaitedPart(s, t) == ""
+	if !canProceed || t.GetStep() == skepv1.VolumeTransfer_COPYING && Obstacle(s, t) != "" {
 		return ErrChanged
 	}
 	if t.GetGroup() != nil {

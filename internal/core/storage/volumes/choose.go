@@ -152,7 +152,8 @@ func (q *query) take(r *record, m mount, c *nodeCopy) choice {
 	if !isBound {
 		taken.held = holdOn(r, c)
 	}
-	if taken.required && (taken.own && u.GetUnconfirmed() || !taken.own && isUnconfirmed(r, c)) {
+	isInDoubt := taken.required && (taken.own && u.GetUnconfirmed() || !taken.own && isUnconfirmed(r, c))
+	if isInDoubt {
 		taken.undecided = q.doubt(r, c)
 	}
 	return taken

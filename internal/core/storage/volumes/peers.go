@@ -112,8 +112,10 @@ func (q *query) expectsWriter(name string) bool {
 // writerAmong returns the spec of a service other than except that writes to a volume, or nil.
 func writerAmong(s *store.Snapshot, services iter.Seq[*api.Service], except, name string) *api.ServiceSpec {
 	for service := range services {
-		if spec := service.GetSpec(); MayMount(spec.GetTask(), name) && Tracked(spec) && model.NameOf(service) != except &&
-			slices.ContainsFunc(mountsOf(standIn(service, firstSlot(s, spec))), func(m mount) bool { return m.name == name && !m.readOnly }) {
+		spec := service.GetSpec()
+		isCandidate := MayMount(spec.GetTask(), name) && Tracked(spec) && model.NameOf(service) != except
+		writes := func(m mount) bool { return m.name == name && !m.readOnly }
+		if isCandidate && slices.ContainsFunc(mountsOf(standIn(service, firstSlot(s, spec))), writes) {
 			return spec
 		}
 	}

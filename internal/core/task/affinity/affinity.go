@@ -123,8 +123,9 @@ func (r *Rule) addApart(p Partner) {
 // nil. A label must not restrict where the services of others run.
 func partner(s *store.Snapshot, owners teams.Owners, service *api.Service, name string) *api.Service {
 	other := s.Service(s.IDByName(model.Services, name))
-	if other == nil || other == service || owners.Stack(name) != owners.Stack(model.NameOf(service)) ||
-		!stackname.Same(stackname.OfService(other.GetSpec().GetAnnotations()), stackname.OfService(service.GetSpec().GetAnnotations())) {
+	stackOf := func(v *api.Service) string { return stackname.OfService(v.GetSpec().GetAnnotations()) }
+	isPeer := other != nil && other != service && owners.Stack(name) == owners.Stack(model.NameOf(service))
+	if !isPeer || !stackname.Same(stackOf(other), stackOf(service)) {
 		return nil
 	}
 	return other

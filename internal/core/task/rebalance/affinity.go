@@ -79,8 +79,8 @@ func nodesOf(s *store.Snapshot, serviceID string, inactive bool) (nodes map[stri
 		return nodes, false
 	}
 	for t := range s.TasksByService(serviceID) {
-		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) &&
-			(inactive || !workload.Inactive(t)) {
+		isPresent := model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId()))
+		if isPresent && (inactive || !workload.Inactive(t)) {
 			nodes[t.GetNodeId()], ready = true, ready || workload.Ready(t)
 		}
 	}
@@ -107,7 +107,8 @@ func enforcePlacement(v View) model.Plan {
 			t := found.Task
 			misplaced[t.GetId()] = true
 			// The orchestrator replaces canaries and inactive tasks soon enough.
-			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || workload.IsCanary(t) || workload.Inactive(t) {
+			isTemporary := workload.IsCanary(t) || workload.Inactive(t)
+			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || isTemporary {
 				continue
 			}
 			move(t)

@@ -22,9 +22,9 @@ func SiblingRestarts(s *store.Snapshot, service *api.Service, of func(serviceID 
 		return false
 	}
 	for other := range s.ServicesOfStack(stack) {
-		if other.GetId() != service.GetId() && rollout.ShowsUpdate(other) &&
-			now.Sub(other.GetUpdateStatus().GetStartedAt().AsTime()) < maxRestart &&
-			len(Failing(of(other.GetId()), func(uint64) bool { return true })) == 0 {
+		isUpdating := other.GetId() != service.GetId() && rollout.ShowsUpdate(other)
+		beganRecently := isUpdating && now.Sub(other.GetUpdateStatus().GetStartedAt().AsTime()) < maxRestart
+		if beganRecently && len(Failing(of(other.GetId()), func(uint64) bool { return true })) == 0 {
 			return true
 		}
 	}

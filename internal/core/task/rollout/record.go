@@ -47,8 +47,8 @@ func Of(s *store.Snapshot, service *api.Service) *Record {
 func Load(stored *api.Resource, service *api.Service) *Record {
 	record := Records().Decode(stored)
 	r, status := Current(record), service.GetUpdateStatus()
-	if r != nil && r.GetLastSpecVersion() == service.GetSpecVersion().GetIndex() &&
-		record.GetStatusState() == uint32(status.GetState()) && record.GetStatusMessage() == status.GetMessage() {
+	hasSameStatus := record.GetStatusState() == uint32(status.GetState()) && record.GetStatusMessage() == status.GetMessage()
+	if r != nil && r.GetLastSpecVersion() == service.GetSpecVersion().GetIndex() && hasSameStatus {
 		return record
 	}
 	return adopt(record, service)

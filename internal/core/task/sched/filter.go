@@ -125,8 +125,9 @@ func resources(t *api.Task) func(*node) bool {
 	}
 	kinds := amounts(want.GetGeneric())
 	return func(n *node) bool {
-		if want.GetNanoCpus() > n.cpu && want.GetNanoCpus() > 0 ||
-			want.GetMemoryBytes() > n.memory && want.GetMemoryBytes() > 0 {
+		lacksCPU := want.GetNanoCpus() > n.cpu && want.GetNanoCpus() > 0
+		lacksMemory := want.GetMemoryBytes() > n.memory && want.GetMemoryBytes() > 0
+		if lacksCPU || lacksMemory {
 			return false
 		}
 		for _, k := range kinds {

@@ -174,8 +174,9 @@ func (h *home) avoidance() filter {
 
 // noteMounts indexes a task that holds resources by the data that it may share, or removes it from the index.
 func (s *State) noteMounts(t *api.Task, present bool) {
-	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumes.MayBePinned(t) || t.GetSlot() == 0 &&
-		t.GetJobIteration() == nil {
+	mayHaveData := volumespec.HasNodeVolume(t.GetSpec()) || volumes.MayBePinned(t)
+	isGlobal := t.GetSlot() == 0 && t.GetJobIteration() == nil
+	if !mayHaveData || isGlobal {
 		return
 	}
 	for _, name := range append(volumes.Shared(t), volumes.Directories(t)...) {

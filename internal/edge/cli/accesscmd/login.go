@@ -126,8 +126,11 @@ func (o *loginOptions) signIn(
 			return nil, err
 		}
 		req.Code = grant.Code
-	} else if req.Token, err = o.source.ofJob(ctx, a, file); err != nil {
-		return nil, err
+	} else {
+		req.Token, err = o.source.ofJob(ctx, a, file)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if grant != nil && !file.Provider.GetHasSecret() {
 		answer, err = exchangePublicCode(ctx, a, file, req, grant.Redeem, o.timeout)

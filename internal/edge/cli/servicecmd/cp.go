@@ -116,8 +116,11 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 	counted := &countingReader{Reader: bufio.NewReaderSize(content, copyBufferBytes)}
 	if to == "-" {
 		_, err = io.Copy(cmdutil.Raw(a.Out), counted)
-	} else if err = unpackComplete(counted, source, to); err == nil {
-		_, err = io.Copy(io.Discard, counted) // an archive that is cut between two files looks complete
+	} else {
+		err = unpackComplete(counted, source, to)
+		if err == nil {
+			_, err = io.Copy(io.Discard, counted) // an archive that is cut between two files looks complete
+		}
 	}
 	switch {
 	case err != nil:

@@ -44,7 +44,8 @@ func (v *record) external() bool { return v.Driver != "" || mountable(v.Options)
 func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask bool, wait time.Duration) (*record, string, error) {
 	_, unnamed := req.Labels[anonymousLabel]
 	v, source := s.get(req.Name), req.Labels[stackcopies.VolumeLabel]
-	if v == nil && req.Driver == "" && len(req.DriverOpts) == 0 && req.Name != "" && !unnamed && source == "" {
+	hasOnlyName := req.Name != "" && !unnamed && req.Driver == "" && len(req.DriverOpts) == 0
+	if v == nil && hasOnlyName && source == "" {
 		var err error
 		if v, err = s.adopt(ctx, req); err != nil {
 			return nil, "", err

@@ -98,8 +98,12 @@ func (s *Store) vacate(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1.
 	var err error
 	if s.lockedBy(t, name) && t.GetFromNodeId() == t.GetToNodeId() {
 		err = s.stashOld(ctx, t, name)
-	} else if err = s.checkUnused(ctx, t, name); err == nil {
-		if err = s.lock(t, name); err == nil {
+	} else {
+		err = s.checkUnused(ctx, t, name)
+		if err == nil {
+			err = s.lock(t, name)
+		}
+		if err == nil {
 			err = s.checkUnused(ctx, t, name) // a container may have run until the lock
 		}
 	}
