@@ -128,7 +128,8 @@ func mentions(t *testing.T, path, word string) bool {
 	t.Helper()
 	files := []string{path}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if files, err = filepath.Glob(filepath.Join(path, "*.go")); err != nil {
+		files, err = filepath.Glob(filepath.Join(path, "*.go"))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -187,6 +188,26 @@ func TestPackageComments(t *testing.T) {
 	for dir, text := range comments {
 		if len(sentence.FindAllString(text, -1)) < 2 && !strings.HasPrefix(text, "Command ") || len(text) < 100 {
 			t.Errorf("%s: the package comment must say what the package does, who owns its state and what it leaves to others", dir)
+		}
+	}
+}
+
+// TestNoAssignmentInIf allows an if statement to declare variables, but not to change one that outlives it.
+func TestNoAssignmentInIf(t *testing.T) {
+	for _, f := range parse(t) {
+		if ast.IsGenerated(f.ast) {
+			continue
+		}
+		for node := range ast.Preorder(f.ast) {
+			statement, ok := node.(*ast.IfStmt)
+			if !ok {
+				continue
+			}
+			assignment, isAssignment := statement.Init.(*ast.AssignStmt)
+			_, isIncrement := statement.Init.(*ast.IncDecStmt)
+			if isIncrement || isAssignment && assignment.Tok != token.DEFINE {
+				t.Errorf("%s: put the assignment on its own line, before `if %s`", f.path, types.ExprString(statement.Cond))
+			}
 		}
 	}
 }

@@ -98,7 +98,8 @@ func fieldLines(t *testing.T, message, fields string) []string {
 	// What is left once the oneofs are out; commas within map<…> do not part fields.
 	rest := regexp.MustCompile(`map<(\w+),([\w.]+)>`).ReplaceAllString(oneof.ReplaceAllString(fields, ""), "map<$1;$2>")
 	for f := range strings.SplitSeq(rest, ", ") {
-		if f = strings.Trim(f, ", "); f != "" {
+		f = strings.Trim(f, ", ")
+		if f != "" {
 			out = append(out, specField(t, message, strings.ReplaceAll(f, ";", ",")))
 		}
 	}

@@ -136,7 +136,8 @@ func (b *bench) addDockerSwarm(ctx context.Context, c *cluster, size int) ([]dev
 		if err != nil {
 			return nil, err
 		}
-		if nodes = append(nodes, n); i == 0 {
+		nodes = append(nodes, n)
+		if i == 0 {
 			if _, err := n.client.SwarmInit(ctx, client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377", AdvertiseAddr: n.Addr}); err != nil {
 				return nil, err
 			}
@@ -195,7 +196,8 @@ func (b *bench) addDocker(ctx context.Context, c *cluster, i int) (n devNode, er
 	if err := cmd.Start(); err != nil {
 		return n, err
 	}
-	if n.client, err = client.New(client.WithHost("unix://" + n.Socket)); err != nil {
+	n.client, err = client.New(client.WithHost("unix://" + n.Socket))
+	if err != nil {
 		return n, err
 	}
 	return n, poll(ctx, time.Minute, func() error { return process.Ping(ctx, n.Socket) })

@@ -63,7 +63,8 @@ func (b *bench) commandsOf(ctx context.Context, version string) (err error) {
 		if err != nil {
 			return err
 		}
-		if r.Name, r.Wanted = commandRow+c.command, fmt.Sprint("<= ", c.aim); version == otherVersion {
+		r.Name, r.Wanted = commandRow+c.command, fmt.Sprint("<= ", c.aim)
+		if version == otherVersion {
 			r.Name = "the other version, " + r.Name
 		}
 		b.add(r)

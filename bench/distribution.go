@@ -67,10 +67,12 @@ func (b *bench) distribution(ctx context.Context) (err error) {
 			}
 			c.sent.Store(0)
 			begin := time.Now()
-			if writes, err = writesDuring(ctx, leader, func() error { return runService(ctx, leader, spec) }); err != nil {
+			writes, err = writesDuring(ctx, leader, func() error { return runService(ctx, leader, spec) })
+			if err != nil {
 				return fmt.Errorf("from the %s to %d nodes: %w", origin, nodes, err)
 			}
-			if took = append(took, time.Since(begin).Seconds()); nodes == 1 {
+			took = append(took, time.Since(begin).Seconds())
+			if nodes == 1 {
 				b.addLatency("image from the "+origin+" to 1 node", writes, idle, "<= 2")
 			}
 		}

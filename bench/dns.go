@@ -133,7 +133,8 @@ func askEach(query []byte) (answers int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if _, err = c.Write(query); err == nil {
+		_, err = c.Write(query)
+		if err == nil {
 			err = readAnswer(c, buf)
 		}
 		if err := errors.Join(err, c.Close()); err != nil {

@@ -92,14 +92,16 @@ func (l *netLab) aloneWireGuard(ctx context.Context) (w *netPath, end func(conte
 	var keys [2]wireguard.Key
 	var inner [2]netns.NsHandle
 	for i := range keys {
-		if keys[i], err = wireguard.NewPrivateKey(); err != nil {
+		keys[i], err = wireguard.NewPrivateKey()
+		if err != nil {
 			return nil, end, err
 		}
 		host, err := l.host(11 + i)
 		if err != nil {
 			return nil, end, err
 		}
-		if inner[i], err = l.namespace(); err != nil {
+		inner[i], err = l.namespace()
+		if err != nil {
 			return nil, end, err
 		}
 		base := filepath.Join(l.dir, fmt.Sprint("alone", i))

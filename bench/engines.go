@@ -111,7 +111,8 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 	if err := e.cmd.Start(); err != nil {
 		return nil, err
 	}
-	if e.client, err = client.New(client.WithHost("unix://" + socket)); err != nil {
+	e.client, err = client.New(client.WithHost("unix://" + socket))
+	if err != nil {
 		return nil, err
 	}
 	if err := poll(ctx, time.Minute, func() error {

@@ -90,7 +90,8 @@ func echoInput(w http.ResponseWriter, r *http.Request) {
 	_, err = io.WriteString(conn, "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
 	for frame := make([]byte, 8+64<<10); err == nil; {
 		var n int
-		if n, err = in.Read(frame[8:]); n > 0 {
+		n, err = in.Read(frame[8:])
+		if n > 0 {
 			frameHeader(frame[:0], n)
 			_, err = conn.Write(frame[:8+n])
 		}

@@ -63,7 +63,8 @@ func (b *bench) newEverydayLab(ctx context.Context) (*everydayLab, error) {
 		return nil, fmt.Errorf("go env GOROOT: %w", err)
 	}
 	goroot := strings.TrimSpace(string(out))
-	if l.plain, err = packTree(os.DirFS(goroot)); err != nil {
+	l.plain, err = packTree(os.DirFS(goroot))
+	if err != nil {
 		return nil, fmt.Errorf("pack %s: %w", goroot, err)
 	}
 	l.packed = gzipped(l.plain)

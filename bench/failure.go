@@ -43,7 +43,8 @@ func (b *bench) newDev(ctx context.Context, version string, managers, workers in
 		return nil, errors.Join(err, d.down())
 	}
 	for i := range d.nodes {
-		if d.nodes[i].client, err = client.New(client.WithHost("unix://" + d.nodes[i].Socket)); err != nil {
+		d.nodes[i].client, err = client.New(client.WithHost("unix://" + d.nodes[i].Socket))
+		if err != nil {
 			return nil, errors.Join(err, d.down())
 		}
 		if err := b.load(ctx, &engine{client: d.nodes[i].client}); err != nil {

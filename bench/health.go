@@ -57,7 +57,8 @@ func (e *engine) checkHealth(ctx context.Context, name string) (time.Duration, e
 			if err != nil {
 				return err
 			}
-			if count = info.Size(); count < checks {
+			count = info.Size()
+			if count < checks {
 				return fmt.Errorf("%d of %d checks have run", count, checks)
 			}
 			return nil

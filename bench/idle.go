@@ -54,7 +54,8 @@ func (b *bench) idle(ctx context.Context) error {
 	for _, look := range []map[string][]footprint{before, after} {
 		for _, name := range names {
 			var err error
-			if look[name], err = engines[name].footprints(); err != nil {
+			look[name], err = engines[name].footprints()
+			if err != nil {
 				return err
 			}
 		}
@@ -235,11 +236,13 @@ func footprintOf(pid int) (footprint, error) {
 	}
 	f := footprint{pid: pid, name: strings.TrimPrefix(strings.TrimSpace(string(name)), "skep-")}
 	for field, size := range map[string]*float64{"VmRSS": &f.resident, "RssAnon": &f.anonymous, "RssFile": &f.files} {
-		if *size, err = statusMB(pid, field); err != nil {
+		*size, err = statusMB(pid, field)
+		if err != nil {
 			return f, err
 		}
 	}
-	if f.proportional, err = sizeMB(pid, "smaps_rollup", "Pss"); err != nil {
+	f.proportional, err = sizeMB(pid, "smaps_rollup", "Pss")
+	if err != nil {
 		return f, err
 	}
 	var spent unix.Timespec

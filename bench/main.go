@@ -100,10 +100,12 @@ func run(ctx context.Context) error {
 	}
 	defer end()
 	b.engines = strings.Split(*engines, ",")
-	if b.bin, err = filepath.Abs(b.bin); err != nil {
+	b.bin, err = filepath.Abs(b.bin)
+	if err != nil {
 		return err
 	}
-	if b.work, err = os.MkdirTemp("", "skb"); err != nil {
+	b.work, err = os.MkdirTemp("", "skb")
+	if err != nil {
 		return err
 	}
 	if err := os.Chmod(b.work, 0o711); err != nil { // root in a user namespace must reach the exec roots

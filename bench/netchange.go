@@ -49,7 +49,8 @@ func (b *bench) bigNode(ctx context.Context, endpoints int, services bool) (l *n
 	if err != nil {
 		return l, nil, nil, err
 	}
-	if n, err = l.node("node1", ns, wireAddr(1).Addr()); err != nil {
+	n, err = l.node("node1", ns, wireAddr(1).Addr())
+	if err != nil {
 		return l, nil, nil, err
 	}
 	other := &netNode{id: "node2", addr: wireAddr(2).Addr()}

@@ -18,10 +18,12 @@ import (
 // bareRouter is the minimal setup between a client and a server on another host: a host that routes into plain VXLAN
 // without any rules. It uses three consecutive host numbers on the LAN. The server is at 10.9.1.2.
 func (l *netLab) bareRouter(first int) (client, entry, server netns.NsHandle, err error) {
-	if entry, server, err = l.plainVXLAN(first); err != nil {
+	entry, server, err = l.plainVXLAN(first)
+	if err != nil {
 		return client, entry, server, err
 	}
-	if client, err = l.host(first + 2); err != nil {
+	client, err = l.host(first + 2)
+	if err != nil {
 		return client, entry, server, err
 	}
 	return client, entry, server, errors.Join(
@@ -45,10 +47,12 @@ func (l *netLab) bareMesh(first int) (client, server netns.NsHandle, err error) 
 	if err != nil {
 		return client, server, err
 	}
-	if client, err = l.host(first + 2); err != nil {
+	client, err = l.host(first + 2)
+	if err != nil {
 		return client, server, err
 	}
-	if server, err = l.contain(far, 1); err != nil {
+	server, err = l.contain(far, 1)
+	if err != nil {
 		return client, server, err
 	}
 	mesh, err := l.contain(entry, 0)
@@ -82,11 +86,13 @@ func forwardPort(hook *nftables.ChainHook, to netip.AddrPort) *nft.Ruleset {
 // and so tracks its connections, as it must to reach a service's address.
 func (l *netLab) bridgedVXLAN(first int, tracking bool) (client, server netns.NsHandle, err error) {
 	var ends [2]netns.NsHandle
-	if ends[0], ends[1], err = l.plainVXLAN(first); err != nil {
+	ends[0], ends[1], err = l.plainVXLAN(first)
+	if err != nil {
 		return client, server, err
 	}
 	for i := range ends {
-		if ends[i], err = l.contain(ends[i], i); err == nil && tracking {
+		ends[i], err = l.contain(ends[i], i)
+		if err == nil && tracking {
 			err = forwardPort(nftables.ChainHookOutput, vxlanServer()).Write(ends[i])
 		}
 		if err != nil {
@@ -137,10 +143,12 @@ func vxlanServer() netip.AddrPort { return netip.AddrPortFrom(vxlanAddr(1), 80) 
 
 // plainVeth is two namespaces joined by a pair of links.
 func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {
-	if left, err = l.namespace(); err != nil {
+	left, err = l.namespace()
+	if err != nil {
 		return left, right, err
 	}
-	if right, err = l.namespace(); err != nil {
+	right, err = l.namespace()
+	if err != nil {
 		return left, right, err
 	}
 	return left, right, pair(left, "eth0", netip.MustParsePrefix("10.9.0.1/24"), right, netip.MustParsePrefix("10.9.0.2/24"))
@@ -150,7 +158,8 @@ func (l *netLab) plainVeth() (left, right netns.NsHandle, err error) {
 func (l *netLab) plainVXLAN(first int) (near, far netns.NsHandle, err error) {
 	ends := []netns.NsHandle{near, far}
 	for i := range ends {
-		if ends[i], err = l.host(first + i); err != nil {
+		ends[i], err = l.host(first + i)
+		if err != nil {
 			return near, far, err
 		}
 		err = inNS(ends[i], func() error {

@@ -43,9 +43,11 @@ func newNS() (netns.NsHandle, error) {
 	go func() {
 		runtime.LockOSThread()
 		var err error
-		if ns, err = netns.New(); err == nil {
+		ns, err = netns.New()
+		if err == nil {
 			var lo netlink.Link
-			if lo, err = netlink.LinkByName("lo"); err == nil {
+			lo, err = netlink.LinkByName("lo")
+			if err == nil {
 				err = netlink.LinkSetUp(lo)
 			}
 		}
@@ -106,7 +108,8 @@ type netNode struct {
 func newNetLab(dir string) (*netLab, error) {
 	l := &netLab{dir: dir}
 	var err error
-	if l.wire, err = l.namespace(); err != nil {
+	l.wire, err = l.namespace()
+	if err != nil {
 		return l, err
 	}
 	return l, inNS(l.wire, func() error {

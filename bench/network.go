@@ -421,10 +421,12 @@ func answer(c net.Conn) {
 // measure takes all figures of a path once.
 func (w *netPath) measure(ctx context.Context) (f figures, err error) {
 	err = inNS(w.from, func() error {
-		if f.stream, err = w.streams(ctx); err != nil {
+		f.stream, err = w.streams(ctx)
+		if err != nil {
 			return err
 		}
-		if f.p50, f.p99, err = w.requests(ctx); err != nil {
+		f.p50, f.p99, err = w.requests(ctx)
+		if err != nil {
 			return err
 		}
 		f.connect, f.setup, err = w.connects(ctx, connectTime)

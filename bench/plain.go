@@ -80,10 +80,12 @@ func (b *bench) startPlainContainerd(ctx context.Context) (_ *plainContainerd, e
 			err = errors.Join(err, p.stop())
 		}
 	}()
-	if p.oci, err = exec.LookPath("crun"); err != nil {
+	p.oci, err = exec.LookPath("crun")
+	if err != nil {
 		return nil, err
 	}
-	if p.host, err = newNS(); err != nil {
+	p.host, err = newNS()
+	if err != nil {
 		return nil, err
 	}
 	socket := filepath.Join(p.state, "c.sock")
@@ -122,7 +124,8 @@ func (b *bench) startPlainContainerd(ctx context.Context) (_ *plainContainerd, e
 	if _, err := p.client.Import(ctx, f); err != nil {
 		return nil, fmt.Errorf("import image: %w", err)
 	}
-	if p.image, err = p.client.GetImage(ctx, testimage.V1); err != nil {
+	p.image, err = p.client.GetImage(ctx, testimage.V1)
+	if err != nil {
 		return nil, err
 	}
 	return p, p.image.Unpack(ctx, "overlayfs")
@@ -130,7 +133,8 @@ func (b *bench) startPlainContainerd(ctx context.Context) (_ *plainContainerd, e
 
 func (p *plainContainerd) up(ctx context.Context, name string) error {
 	return eachReplica(func(i int) (err error) {
-		if p.nets[i], err = sandbox(p.host, i); err != nil {
+		p.nets[i], err = sandbox(p.host, i)
+		if err != nil {
 			return err
 		}
 		id := fmt.Sprint(name, i)
@@ -140,7 +144,8 @@ func (p *plainContainerd) up(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		if p.tasks[i], err = p.boxes[i].NewTask(ctx, cio.NullIO); err != nil {
+		p.tasks[i], err = p.boxes[i].NewTask(ctx, cio.NullIO)
+		if err != nil {
 			return err
 		}
 		return p.tasks[i].Start(ctx)
@@ -196,7 +201,8 @@ func (b *bench) newPlainRuntime(ctx context.Context) (*plainRuntime, error) {
 		return nil, err
 	}
 	var err error
-	if p.oci, err = exec.LookPath("crun"); err != nil {
+	p.oci, err = exec.LookPath("crun")
+	if err != nil {
 		return nil, err
 	}
 	if err := testimage.Unpack(ctx, p.layer); err != nil {
@@ -212,7 +218,8 @@ func (p *plainRuntime) bundle(name string, i int) string {
 
 func (p *plainRuntime) up(ctx context.Context, name string) error {
 	return eachReplica(func(i int) (err error) {
-		if p.nets[i], err = sandbox(p.host, i); err != nil {
+		p.nets[i], err = sandbox(p.host, i)
+		if err != nil {
 			return err
 		}
 		return p.run(ctx, name, i)

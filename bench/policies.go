@@ -48,7 +48,8 @@ func (b *bench) policiesBy(ctx context.Context, name string, noFastPath bool, ma
 		}
 		l.noFastPath = noFastPath
 		var some []*netPath
-		if wide, some, err = l.policedPaths(ctx); err != nil {
+		wide, some, err = l.policedPaths(ctx)
+		if err != nil {
 			return err
 		}
 		labs[i], paths = l, append(paths, some...)

@@ -89,7 +89,8 @@ func readFor(ctx context.Context, c *client.Client, clients int) ([]float64, err
 			var err error
 			for time.Now().Before(end) && err == nil {
 				begin := time.Now()
-				if _, err = c.ConfigInspect(ctx, "read", client.ConfigInspectOptions{}); err == nil {
+				_, err = c.ConfigInspect(ctx, "read", client.ConfigInspectOptions{})
+				if err == nil {
 					took = append(took, time.Since(begin).Seconds())
 				}
 			}

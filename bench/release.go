@@ -181,11 +181,13 @@ func writeDockerStack(project, built string) error {
 		if labels, _ := deploy["labels"].(map[string]any); labels["skep.schedule"] != nil {
 			delete(file.Services, name)
 		}
-		if deploy["endpoint_mode"] = "dnsrr"; name == "migrate" {
+		deploy["endpoint_mode"] = "dnsrr"
+		if name == "migrate" {
 			deploy["restart_policy"] = map[string]any{"condition": "on-failure"}
 		}
 	}
-	if text, err = yaml.Marshal(file); err != nil {
+	text, err = yaml.Marshal(file)
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(project, "docker.yaml"), text, 0o644)

@@ -79,7 +79,8 @@ func (b *bench) scale(ctx context.Context) error {
 		var s *scaled
 		for _, version := range slices.Backward(b.versions()) { // this version comes last, and stays in s
 			var err error
-			if s, err = b.scaleWith(ctx, version, n, cmp.Or(b.tasks, 30*slices.Max(swarms))); err != nil {
+			s, err = b.scaleWith(ctx, version, n, cmp.Or(b.tasks, 30*slices.Max(swarms)))
+			if err != nil {
 				return fmt.Errorf("%s, %d nodes: %w", version, n, err)
 			}
 			rate[version], cpu[version], memory[version] = []float64{float64(s.Tasks) / s.Running}, []float64{s.CPU}, []float64{s.Most}
@@ -207,7 +208,8 @@ func writeScaleSwarm(dir string, n int) ([]*wire.Credentials, error) {
 	}
 	s := &scaleSwarm{Root: root.CertPEM, Key: root.KeyPEM}
 	for _, id := range []*string{&s.ClusterID, &s.ManagerID} {
-		if *id, err = model.NewID(rand.Reader); err != nil {
+		*id, err = model.NewID(rand.Reader)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -224,7 +226,8 @@ func writeScaleSwarm(dir string, n int) ([]*wire.Credentials, error) {
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		if own, err = pki.EncodeKey(key); err != nil {
+		own, err = pki.EncodeKey(key)
+		if err != nil {
 			return nil, nil, nil, err
 		}
 		material, err := wire.NewMaterial(root, chain, key)
@@ -235,7 +238,8 @@ func writeScaleSwarm(dir string, n int) ([]*wire.Credentials, error) {
 		creds.Set(material)
 		return chain, own, creds, nil
 	}
-	if s.Chain, s.Own, _, err = issue(s.ManagerID, pki.ManagerRole); err != nil {
+	s.Chain, s.Own, _, err = issue(s.ManagerID, pki.ManagerRole)
+	if err != nil {
 		return nil, err
 	}
 	all := make([]*wire.Credentials, n)
@@ -245,7 +249,8 @@ func writeScaleSwarm(dir string, n int) ([]*wire.Credentials, error) {
 			return nil, err
 		}
 		s.NodeIDs = append(s.NodeIDs, id)
-		if _, _, all[i], err = issue(id, pki.WorkerRole); err != nil {
+		_, _, all[i], err = issue(id, pki.WorkerRole)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -285,7 +290,8 @@ func (b *bench) startScaleManager(ctx context.Context, version, dir string) (*sc
 		p.cmd.Args = append(p.cmd.Args, "-profile", profile+suffix)
 	}
 	p.cmd.Stderr = os.Stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	p.in, err = p.cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
 	p.cmd.Cancel, p.cmd.WaitDelay = p.in.Close, 10*time.Second // it exits by itself and writes its profile

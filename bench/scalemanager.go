@@ -62,7 +62,8 @@ func runScaleManager(ctx context.Context, dir, profile string) error {
 	}
 	var config net.ListenConfig
 	var err error
-	if m.listen, err = config.Listen(ctx, "tcp", "127.0.0.1:0"); err != nil {
+	m.listen, err = config.Listen(ctx, "tcp", "127.0.0.1:0")
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -195,7 +196,8 @@ func (m *scaleManager) serve(ctx context.Context) error {
 			s, err = m.change(ctx)
 		default:
 			var tasks int
-			if tasks, err = strconv.Atoi(number); err == nil {
+			tasks, err = strconv.Atoi(number)
+			if err == nil {
 				s, err = m.load(ctx, tasks)
 			}
 		}
@@ -253,7 +255,8 @@ func (m *scaleManager) admit(ctx context.Context) error {
 func (m *scaleManager) load(ctx context.Context, tasks int) (*scaled, error) {
 	s := &scaled{Tasks: tasks}
 	var err error
-	if s.Before, err = residentMB(os.Getpid()); err != nil {
+	s.Before, err = residentMB(os.Getpid())
+	if err != nil {
 		return nil, err
 	}
 	cursor := m.replica.Follow()
@@ -291,10 +294,12 @@ func (m *scaleManager) load(ctx context.Context, tasks int) (*scaled, error) {
 		return nil, fmt.Errorf("%d placements for %d tasks: nodes were lost", assigned, s.Tasks)
 	}
 	s.Running, s.CPU, s.Collecting = time.Since(begin).Seconds(), cpuSeconds()-cpu, collectingSeconds()-collecting
-	if s.Resident, err = residentMB(os.Getpid()); err != nil {
+	s.Resident, err = residentMB(os.Getpid())
+	if err != nil {
 		return nil, err
 	}
-	if s.Most, err = statusMB(os.Getpid(), "VmHWM"); err != nil || m.profile == "" {
+	s.Most, err = statusMB(os.Getpid(), "VmHWM")
+	if err != nil || m.profile == "" {
 		return s, err
 	}
 	heap, err := os.Create(m.profile + ".heap")

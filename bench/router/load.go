@@ -110,7 +110,8 @@ func (p *proxy) connectAll(n int, prepare func(*client) error) ([]*client, error
 	group.SetLimit(concurrency)
 	for i := range clients {
 		group.Go(func() (err error) {
-			if clients[i], err = p.connect(i); err != nil {
+			clients[i], err = p.connect(i)
+			if err != nil {
 				return err
 			}
 			return prepare(clients[i])

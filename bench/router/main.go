@@ -68,12 +68,14 @@ func run(ctx context.Context) error {
 	flag.Parse()
 	b.only = strings.Split(*only, ",")
 	var err error
-	if b.bin, err = filepath.Abs(b.bin); err != nil {
+	b.bin, err = filepath.Abs(b.bin)
+	if err != nil {
 		return err
 	}
 	if b.baseline != "" {
 		b.only = append(b.only, "baseline")
-		if b.baseline, err = filepath.Abs(b.baseline); err != nil {
+		b.baseline, err = filepath.Abs(b.baseline)
+		if err != nil {
 			return err
 		}
 	}
@@ -171,7 +173,8 @@ func (b *bench) compare(ctx context.Context) (err error) {
 	}
 	var figures []figure
 	if b.websockets > 0 {
-		if figures, err = b.measureMemory(ctx, proxies); err != nil {
+		figures, err = b.measureMemory(ctx, proxies)
+		if err != nil {
 			return err
 		}
 	}

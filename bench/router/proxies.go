@@ -157,12 +157,14 @@ func (b *bench) startProxies(ctx context.Context) (started []*proxy, err error) 
 				return started, err
 			}
 		}
-		if p.cmd, err = b.start(p.name, b.proxyCPU, program, p.args...); err != nil {
+		p.cmd, err = b.start(p.name, b.proxyCPU, program, p.args...)
+		if err != nil {
 			return started, err
 		}
 		started = append(started, p)
 		for end := time.Now().Add(30 * time.Second); ; {
-			if err = p.requestFrom(0); err == nil {
+			err = p.requestFrom(0)
+			if err == nil {
 				break
 			}
 			if backoff.Sleep(ctx, 100*time.Millisecond) != nil || time.Now().After(end) {
@@ -171,7 +173,8 @@ func (b *bench) startProxies(ctx context.Context) (started []*proxy, err error) 
 			}
 		}
 		p.working = family(p.cmd.Process.Pid)
-		if p.resident = p.working; slices.Contains(p.args, "-role=daemon") {
+		p.resident = p.working
+		if slices.Contains(p.args, "-role=daemon") {
 			p.resident = p.working[1:] // a node has its daemon with any proxy
 		}
 	}

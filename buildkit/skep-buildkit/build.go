@@ -167,7 +167,8 @@ func (s *server) build(w http.ResponseWriter, r *http.Request) error {
 	}
 	if up != nil && len(up.hidden) > 0 {
 		delete(o.frontend, "context") // BuildKit asks for the inputs only without one
-		if o.inputs, err = up.inputs(ctx); err != nil {
+		o.inputs, err = up.inputs(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -216,7 +217,8 @@ func (s *server) solve(ctx context.Context, sessionID string, o *options, out *s
 		changes, err := s.client.ControlClient().Status(watch, &controlapi.StatusRequest{Ref: ref})
 		for err == nil {
 			var next *controlapi.StatusResponse
-			if next, err = changes.Recv(); err == nil {
+			next, err = changes.Recv()
+			if err == nil {
 				to.progress(next)
 			}
 		}

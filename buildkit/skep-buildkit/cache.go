@@ -93,7 +93,8 @@ func parsePrune(q url.Values, now time.Time) (*moby_buildkit_v1.PruneRequest, er
 		for _, v := range values {
 			switch key {
 			case "until", "unused-for":
-				if p.KeepDuration, err = keepFor(v, now); err != nil {
+				p.KeepDuration, err = keepFor(v, now)
+				if err != nil {
 					return nil, badRequest("invalid filter '%s=%s': %v", key, v, err)
 				}
 			case "id":

@@ -88,7 +88,8 @@ func (f *flushes) during(build func()) {
 func (f *flushes) change(builds int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.builds += builds; f.off == (f.builds > 0) {
+	f.builds += builds
+	if f.off == (f.builds > 0) {
 		return
 	}
 	if err := f.set(f.builds > 0); err != nil {
@@ -115,7 +116,8 @@ func (f *flushes) set(off bool) error {
 	if err := f.records.Update(func(tx *bolt.Tx) error { tx.DB().NoSync = off; return nil }); err != nil {
 		return err
 	}
-	if f.off = off; off {
+	f.off = off
+	if off {
 		return nil
 	}
 	return os.RemoveAll(marker)

@@ -108,7 +108,8 @@ func run() error {
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
 		s.stop(end)
-		if err = api.Shutdown(end); err != nil {
+		err = api.Shutdown(end)
+		if err != nil {
 			err = api.Close()
 		}
 	}

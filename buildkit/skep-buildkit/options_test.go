@@ -120,7 +120,8 @@ func TestPruneRequest(t *testing.T) {
 		len(p.GetFilter()) != 1 || p.GetFilter()[0] != "type==regular" {
 		t.Errorf("%v", p)
 	}
-	if p, err = parsePrune(url.Values{"filters": {`{"until":["990"]}`}}, now); err != nil || p.GetKeepDuration() != int64(10*time.Second) {
+	p, err = parsePrune(url.Values{"filters": {`{"until":["990"]}`}}, now)
+	if err != nil || p.GetKeepDuration() != int64(10*time.Second) {
 		t.Errorf("until a time: %v %v", p, err)
 	}
 	for _, bad := range []url.Values{

@@ -50,7 +50,8 @@ type server struct {
 func newServer(ctx context.Context, cfg *config) (*server, error) {
 	s := &server{cfg: cfg, conns: newConns(), uploads: newUploads()}
 	var err error
-	if s.sessions, err = session.NewManager(); err != nil {
+	s.sessions, err = session.NewManager()
+	if err != nil {
 		return nil, err
 	}
 	d := newDaemon(cfg.Daemon)

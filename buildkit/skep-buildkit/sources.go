@@ -30,7 +30,8 @@ func (s keptSources) Update(ctx context.Context, info content.Info, paths ...str
 		return content.Info{}, err
 	}
 	if len(named) > 0 {
-		if paths = slices.DeleteFunc(slices.Clone(paths), isSource); len(paths) == 0 {
+		paths = slices.DeleteFunc(slices.Clone(paths), isSource)
+		if len(paths) == 0 {
 			return s.Info(ctx, info.Digest) // no paths would mean all
 		}
 	}

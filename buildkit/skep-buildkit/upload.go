@@ -64,7 +64,8 @@ func (u *uploads) save(body io.Reader, dockerfile string) (_ *upload, err error)
 	}
 	up := &upload{id: identity.NewID(), path: f.Name()}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err != nil {
+		err = errors.Join(err, f.Close())
+		if err != nil {
 			_ = os.Remove(f.Name())
 		}
 	}()
@@ -103,7 +104,8 @@ func (u *uploads) save(body io.Reader, dockerfile string) (_ *upload, err error)
 	if _, err := io.Copy(io.Discard, copied); err != nil { // what follows the archive's end
 		return nil, badRequest("read build context: %v", err)
 	}
-	if up.hidden, err = hiddenBy(ignore, ".dockerignore", dockerfile); err != nil {
+	up.hidden, err = hiddenBy(ignore, ".dockerignore", dockerfile)
+	if err != nil {
 		return nil, err
 	}
 	if err := packed.Close(); err != nil {

@@ -161,7 +161,8 @@ func runNode(ctx context.Context, d daemonconfig.Daemon, p daemonProcess) error 
 	var dockerSocket *server.DockerSocket
 	if d.DockerSocket != "" && !slices.Contains(d.Hosts, "unix://"+d.DockerSocket) {
 		// Before containers are started, which may mount it.
-		if dockerSocket, err = server.OpenDockerSocket(ctx, d.DockerSocket, d.Group, log); err != nil {
+		dockerSocket, err = server.OpenDockerSocket(ctx, d.DockerSocket, d.Group, log)
+		if err != nil {
 			return err
 		}
 		defer dockerSocket.Close()

@@ -30,7 +30,8 @@ type boundedLog struct {
 func (l *boundedLog) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.written += int64(len(line)); l.written > l.limit/64 { // avoids a stat for every line
+	l.written += int64(len(line))
+	if l.written > l.limit/64 { // avoids a stat for every line
 		l.written = 0
 		if info, err := l.file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > l.limit {
 			if err := errors.Join(l.keep(), l.file.Truncate(0)); err != nil {

@@ -220,7 +220,8 @@ func testTraefik(t *testing.T, s *harness.Swarm, program string) {
 		if err != nil {
 			return err
 		}
-		if seen[strings.Fields(out)[0]] = true; len(seen) < 2 {
+		seen[strings.Fields(out)[0]] = true
+		if len(seen) < 2 {
 			return fmt.Errorf("got %v", seen)
 		}
 		return nil

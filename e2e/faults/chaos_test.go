@@ -183,7 +183,8 @@ func (c *chaos) mayLose(node string) bool {
 
 func (c *chaos) drain() {
 	n := c.Nodes[c.r.IntN(len(c.Nodes))].Name
-	if c.drained[n] = !c.drained[n]; c.drained[n] && len(c.drained) < len(c.Nodes)-1 {
+	c.drained[n] = !c.drained[n]
+	if c.drained[n] && len(c.drained) < len(c.Nodes)-1 {
 		c.change("node", "update", "--availability", "drain", n)
 		return
 	}
@@ -205,7 +206,8 @@ func (c *chaos) crash() {
 	if !c.mayLose(n) {
 		return
 	}
-	if c.dead[n] = true; c.r.IntN(3) == 0 {
+	c.dead[n] = true
+	if c.r.IntN(3) == 0 {
 		c.say("kill --containers", n)
 		c.Dev(c.t, "kill", n, "--containers")
 		return

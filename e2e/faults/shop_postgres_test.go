@@ -36,7 +36,8 @@ func watchPostgres(t *testing.T, swarmName string) *postgresWatch {
 			// A scan takes time, in which one container can end and the next one start.
 			again := postgresCgroups(swarmName)
 			maps.DeleteFunc(found, func(cgroup string, _ bool) bool { return !again[cgroup] })
-			if reported = len(found) > 1; reported {
+			reported = len(found) > 1
+			if reported {
 				t.Errorf("at %s PostgreSQL runs twice: %v", time.Now().Format(harness.TimeFormat), slices.Sorted(maps.Keys(found)))
 			}
 		}

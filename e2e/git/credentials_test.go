@@ -22,7 +22,8 @@ func TestTokenAsUserName(t *testing.T) {
 	shown += f.WantFailure(t, "skep git sync shop", "503")
 	shown += f.Want(t, `skep git ls shop; skep --json git ls; skep --json status || true; skep --json audit ls --all --tail 1000; skep events
 		skep logs skep-git_shop; docker service inspect skep-git_shop`, "POST /skep/v1/git", "cannot read the branch")
-	if shown += f.DaemonLog(t, "m1"); strings.Contains(shown, harness.ForgeToken) {
+	shown += f.DaemonLog(t, "m1")
+	if strings.Contains(shown, harness.ForgeToken) {
 		t.Errorf("the token is shown:\n%s", shown)
 	}
 	f.Down.Store(false)

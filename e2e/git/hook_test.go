@@ -79,7 +79,8 @@ func (f *forge) awaitVerdict(t *testing.T, stack, commit string, want skepv1.Dep
 	t.Helper()
 	harness.Eventually(t, 3*time.Minute, "commit "+commit+" has a verdict", func() error {
 		time.Sleep(time.Second)
-		if d = f.deployments(t, stack)[0]; !strings.HasPrefix(d.GetCommit().GetId(), commit) || d.GetEnded() == nil {
+		d = f.deployments(t, stack)[0]
+		if !strings.HasPrefix(d.GetCommit().GetId(), commit) || d.GetEnded() == nil {
 			return fmt.Errorf("the newest record is %v", d)
 		}
 		return nil

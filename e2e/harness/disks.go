@@ -83,7 +83,8 @@ func (s *Swarm) LoadImage(t *testing.T, node, ref string, img v1.Image) string {
 		t.Fatal(err)
 	}
 	id, err := img.ConfigName()
-	if err = errors.Join(err, tarball.WriteToFile(file, tag, img)); err != nil {
+	err = errors.Join(err, tarball.WriteToFile(file, tag, img))
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.Docker(t, node, "load", "-i", file)

@@ -25,7 +25,8 @@ var shared struct {
 func sharedFile(t *testing.T, name string) string {
 	t.Helper()
 	shared.once.Do(func() {
-		if shared.dir, shared.err = os.MkdirTemp("", "skep-e2e"); shared.err != nil { //nolint:usetesting // it serves longer than this test
+		shared.dir, shared.err = os.MkdirTemp("", "skep-e2e") //nolint:usetesting // it serves longer than this test
+		if shared.err != nil {
 			return
 		}
 		ctx := context.Background() // the files outlive this test

@@ -33,7 +33,8 @@ func FillRegistry(t *testing.T, s *Swarm, m string, inner http.Handler) {
 	}
 	f = f.DeepCopy()
 	f.Config.Labels["ref"] = "pulled"
-	if img, err = mutate.ConfigFile(img, f); err != nil {
+	img, err = mutate.ConfigFile(img, f)
+	if err != nil {
 		t.Fatal(err)
 	}
 	door := httptest.NewServer(inner)

@@ -154,7 +154,8 @@ func TestCertificateLeaderChanges(t *testing.T) {
 			harness.Eventually(t, time.Minute, "a leader", func() error {
 				var err error
 				for _, m := range p.ByRole("manager") {
-					if leader, err = p.Leader(t, m); err == nil {
+					leader, err = p.Leader(t, m)
+					if err == nil {
 						break
 					}
 				}

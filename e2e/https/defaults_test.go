@@ -58,7 +58,8 @@ func TestDefaultRelease(t *testing.T) {
 	}
 
 	t.Log("a crash at the start, and the rollback")
-	if out, err = release(testimage.V1, "exit, '1'", "three"); err == nil || strings.Contains(out, "two copies overlap") {
+	out, err = release(testimage.V1, "exit, '1'", "three")
+	if err == nil || strings.Contains(out, "two copies overlap") {
 		t.Fatalf("the release must fail, without the note of a first overlap: %v\n%s", err, out)
 	}
 	w.Must(t, "", "rollback shop")
@@ -73,7 +74,8 @@ func TestDefaultRelease(t *testing.T) {
 		s.Docker(t, node, "commit", "--change", "VOLUME /data", id, withVolume)
 	}
 	old := w.TaskID(t, "web")
-	if out, err = release(withVolume, "serve", "four"); err != nil || !strings.Contains(out, "its route is down until the new task is ready") {
+	out, err = release(withVolume, "serve", "four")
+	if err != nil || !strings.Contains(out, "its route is down until the new task is ready") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if replaced := s.Docker(t, "m1", "inspect", "--format", `{{index .Labels "skep.replaces"}}`, w.TaskID(t, "web")); !strings.HasPrefix(replaced, old) {

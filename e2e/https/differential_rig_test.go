@@ -102,7 +102,8 @@ func (c *comparison) dial(w way, b backend) (conn halfCloser, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _ = conn.SetDeadline(time.Now().Add(3 * time.Minute)); w == throughRouter {
+	_ = conn.SetDeadline(time.Now().Add(3 * time.Minute))
+	if w == throughRouter {
 		conn = tls.Client(conn, &tls.Config{ServerName: b.host, RootCAs: c.roots})
 	}
 	if w == throughTraefik {
@@ -167,7 +168,8 @@ func (c *comparison) observe(w way, b backend, r request) observation {
 			time.Sleep(r.drip)
 			rest = rest[half:]
 		}
-		if _, _ = io.WriteString(conn, rest); r.halfClose {
+		_, _ = io.WriteString(conn, rest)
+		if r.halfClose {
 			_ = conn.CloseWrite()
 		}
 	}()
@@ -175,7 +177,8 @@ func (c *comparison) observe(w way, b backend, r request) observation {
 	in, head := bufio.NewReader(conn), ""
 	for !strings.HasSuffix(head, "\r\n\r\n") {
 		line, err := in.ReadString('\n')
-		if head += line; err != nil {
+		head += line
+		if err != nil {
 			return observation{"status": "none"}
 		}
 		if strings.HasPrefix(head, "HTTP/1.1 100 ") && line == "\r\n" {
@@ -202,13 +205,15 @@ func (c *comparison) observe(w way, b backend, r request) observation {
 	defer response.Body.Close()
 	digest, body := sha256.New(), io.Reader(response.Body)
 	if r.decode && response.Header.Get("Content-Encoding") == "gzip" {
-		if body, err = gzip.NewReader(body); err != nil {
+		body, err = gzip.NewReader(body)
+		if err != nil {
 			o["response body"] = err.Error()
 			return o
 		}
 	}
 	size, err := io.Copy(digest, body)
-	if o["response body"], o["response trailers"] = fmt.Sprintf("%d %.4x", size, digest.Sum(nil)), fmt.Sprint(response.Trailer); err != nil {
+	o["response body"], o["response trailers"] = fmt.Sprintf("%d %.4x", size, digest.Sum(nil)), fmt.Sprint(response.Trailer)
+	if err != nil {
 		o["response body"] = "cut off"
 	}
 	return o

@@ -188,7 +188,8 @@ func (c *comparison) random(t *testing.T) {
 			"Connection: keep-alive", "TE: trailers", "X-Forwarded-For: 192.0.2.1", "Proxy: evil", "Idempotency-Key: 1", "Content-Type: text/x; a=b", "Origin: null",
 		)}
 		if body := strings.Repeat("b", random.IntN(3)*random.IntN(40_000)); method != "HEAD" && random.IntN(2) == 0 {
-			if r.body, r.headers = body, append(r.headers, fmt.Sprint("Content-Length: ", len(body))); body != "" && random.IntN(2) == 0 {
+			r.body, r.headers = body, append(r.headers, fmt.Sprint("Content-Length: ", len(body)))
+			if body != "" && random.IntN(2) == 0 {
 				r.body, r.headers[len(r.headers)-1] = fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body), "Transfer-Encoding: chunked"
 			}
 		}

@@ -127,7 +127,8 @@ func (p *pebble) start(t *testing.T, cmd *exec.Cmd) {
 	}
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		if _ = cmd.Wait(); t.Failed() {
+		_ = cmd.Wait()
+		if t.Failed() {
 			t.Logf("%s:\n%s", filepath.Base(cmd.Path), out.String()[max(out.Len()-4000, 0):])
 		}
 	})

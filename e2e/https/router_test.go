@@ -354,7 +354,8 @@ func (s *routerSwarm) end(t *testing.T) {
 			l.Close()
 			left, _ := filepath.Glob(filepath.Join(s.Node(t, node).Dir, "data/router/access/*"))
 			namespace, _ := filepath.Glob(filepath.Join(s.execRoots[node], "netns", programs.Router))
-			if left = append(left, namespace...); len(left) > 0 {
+			left = append(left, namespace...)
+			if len(left) > 0 {
 				return fmt.Errorf("files are left: %v", left)
 			}
 			return nil

@@ -209,7 +209,8 @@ func (p *pebble) startRedirectingProxy(t *testing.T, origin harness.Node) (addr 
 	})}
 	var plain, secure net.Listener
 	if err := harness.InNetNS(p.lan.NetNS, func() (err error) {
-		if plain, err = net.Listen("tcp", addr+":80"); err == nil {
+		plain, err = net.Listen("tcp", addr+":80")
+		if err == nil {
 			secure, err = net.Listen("tcp", addr+":443")
 		}
 		return err

@@ -66,7 +66,8 @@ func TestAgeing(t *testing.T) {
 		service := []string{"built", "loaded", "pulled"}[i%3]
 		n.change(t, service)
 		n.Must(t, "", "deploy --wait --service "+service)
-		if used = append(used, n.used(t)); i%30 == 29 {
+		used = append(used, n.used(t))
+		if i%30 == 29 {
 			t.Logf("after %d releases, %d MB are used", i+1, used[i]/1e6)
 			n.wantDiskAgrees(t)
 		}

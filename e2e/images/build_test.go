@@ -56,7 +56,8 @@ func buildArchive(t *testing.T, dir string) io.Reader {
 	if err == nil {
 		_, err = w.Write(text)
 	}
-	if err = errors.Join(err, w.Close(), z.Close()); err != nil {
+	err = errors.Join(err, w.Close(), z.Close())
+	if err != nil {
 		t.Fatal(err)
 	}
 	return &b

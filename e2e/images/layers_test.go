@@ -111,7 +111,8 @@ func (r *countingRegistry) release(t *testing.T, tag string, stall bool) string 
 	must(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.layer, r.clients = sum.String(), nil; stall {
+	r.layer, r.clients = sum.String(), nil
+	if stall {
 		r.stall = data[:len(data)/2]
 	}
 	return r.addr + "/app:" + tag

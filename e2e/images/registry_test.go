@@ -58,7 +58,8 @@ type slowly struct {
 }
 
 func (s *slowly) Write(p []byte) (int, error) {
-	if s.pauses++; s.pauses <= 10 {
+	s.pauses++
+	if s.pauses <= 10 {
 		if f, ok := s.ResponseWriter.(http.Flusher); ok {
 			f.Flush()
 		}

@@ -115,7 +115,8 @@ func TestAdoptRealisticHost(t *testing.T) {
 				t.Fatalf("deployments have replaced\n%s\nwith\n%s", tasks, now)
 			}
 			h.edit(t, "shop/production.yml", `"data:/data/"`, `"dev:/data/"`)
-			if out, err = h.shell(t, compose, "shop", deploy); err == nil {
+			out, err = h.shell(t, compose, "shop", deploy)
+			if err == nil {
 				t.Fatalf("a deployment that replaces the volume:\n%s", out)
 			}
 			wantTexts(t, out, "no longer mounts volume shop_data", "--accept")

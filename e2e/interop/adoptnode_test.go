@@ -24,7 +24,8 @@ func paste(text, program string, run func(args ...string)) int {
 func lineWith(t *testing.T, text, part string) string {
 	t.Helper()
 	for line := range strings.Lines(text) {
-		if line = strings.Join(strings.Fields(line), " "); strings.Contains(line, part) {
+		line = strings.Join(strings.Fields(line), " ")
+		if strings.Contains(line, part) {
 			return line
 		}
 	}

@@ -195,11 +195,13 @@ func TestInteropImportTrial(t *testing.T) {
 	out, _ = s.Skep(t, "m1", "volume", "ls")
 	wantTexts(t, out, "data on m1 is a trial copy")
 	execTask(t, s, "d1", "db", "echo second >/data/f")
-	if out, err = skep("--stop-source"); err == nil {
+	out, err = skep("--stop-source")
+	if err == nil {
 		t.Fatalf("the cutover accepts the trial:\n%s", out)
 	}
 	wantTexts(t, out, "trial copy", "--replace-volumes")
-	if out, err = skep("--stop-source", "--replace-volumes"); err != nil {
+	out, err = skep("--stop-source", "--replace-volumes")
+	if err != nil {
 		t.Fatalf("the cutover: %v\n%s", err, out)
 	}
 	if got := execTask(t, s, "m1", "db", "cat /data/f && stat -c '%a %u:%g' /data"); got != "second\n750 70:71" {

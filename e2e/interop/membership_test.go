@@ -190,7 +190,8 @@ touch /vol/x && echo written; touch /bad 2>/dev/null || echo read-only`)
 		"canarycanary", "-r--r--r-- 0 0", "-r--r----- 7 8", "value|" + w + " full 1", "h-1", "7", "8", "/tmp", "1", "1", "read-only",
 	}, "\n")
 	// The volume belongs to root, so that user 7 may not write there.
-	if got = strings.ReplaceAll(got, "touch: /vol/x: Permission denied\n", ""); sortLines(got) != sortLines(want) {
+	got = strings.ReplaceAll(got, "touch: /vol/x: Permission denied\n", "")
+	if sortLines(got) != sortLines(want) {
 		t.Errorf("the container says\n%s\nwant\n%s", got, want)
 	}
 	id := s.Docker(t, w, "ps", "--quiet", "--filter", "label=com.docker.swarm.service.name=full")

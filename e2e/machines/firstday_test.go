@@ -87,7 +87,8 @@ func (m *debian) install(t *testing.T) {
 	m.run(t, printed(t, m.run(t, `dpkg --install /mnt/skep.deb`), `run: (skep up)`)+` --advertise-addr 10.0.0.1 --timeout 10m`)
 	check := m.run(t, `skep check || true`)
 	t.Log(m.run(t, printed(t, check, "(?m)^warning +firewall-ports .*2377/tcp and 4789/udp.*run `(.*)`")))
-	if check = m.run(t, `skep check`); strings.Contains(check, "drops 2377") {
+	check = m.run(t, `skep check`)
+	if strings.Contains(check, "drops 2377") {
 		t.Errorf("after its advice was followed:\n%s", check)
 	}
 }

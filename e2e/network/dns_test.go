@@ -110,7 +110,8 @@ func startResolver(t *testing.T, s *harness.Swarm, node string, answer netip.Add
 	var packets net.PacketConn
 	var stream net.Listener
 	err := harness.InNetNS(harness.NetNS(n.PID), func() (err error) {
-		if packets, err = net.ListenPacket("udp4", net.JoinHostPort(n.Addr, "53")); err != nil {
+		packets, err = net.ListenPacket("udp4", net.JoinHostPort(n.Addr, "53"))
+		if err != nil {
 			return err
 		}
 		stream, err = net.Listen("tcp4", net.JoinHostPort(n.Addr, "53"))

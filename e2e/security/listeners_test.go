@@ -31,7 +31,8 @@ func TestAnonymousClients(t *testing.T) {
 	memory.Add(t, m1.PID)
 	var early net.Conn
 	harness.Eventually(t, 20*time.Second, "the user has access", func() (err error) {
-		if early, err = dialPort(t, m1, portOfUsers, user); err != nil {
+		early, err = dialPort(t, m1, portOfUsers, user)
+		if err != nil {
 			return err
 		}
 		return get(early, "/_ping", "")

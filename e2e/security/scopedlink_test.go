@@ -130,7 +130,8 @@ func TestTeamLink(t *testing.T) {
 
 	container := ""
 	harness.Eventually(t, time.Minute, "a task runs", func() error {
-		if container = d.Docker(t, "ps", "--quiet", "--no-trunc", "--filter", "name=shop_web.1"); container == "" {
+		container = d.Docker(t, "ps", "--quiet", "--no-trunc", "--filter", "name=shop_web.1")
+		if container == "" {
 			return errors.New("it has no container")
 		}
 		return harness.Contains(d.Docker(t, "service", "ls", "--filter", "name=shop_web"), "2/2")

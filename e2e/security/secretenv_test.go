@@ -265,7 +265,8 @@ func (e *secretEnv) backedUpState(t *testing.T) string {
 	store := state.GetStore()
 	store.Secrets = nil
 	store.Resources = slices.DeleteFunc(store.Resources, func(r *api.Resource) bool { return r.GetKind() == model.VariablesKind })
-	if data, err = proto.Marshal(store); err != nil {
+	data, err = proto.Marshal(store)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return string(data)

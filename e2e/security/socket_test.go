@@ -136,7 +136,8 @@ func TestTaskSockets(t *testing.T) {
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.api.stacks", "--update-order", "start-first",
 		"--constraint-add", "node.labels.missing==true", "shop_proxy")
 	late := time.AfterFunc(20*time.Second, func() { _ = events.Process.Kill() })
-	if _ = events.Wait(); !late.Stop() { // it fails, because its response is cut off
+	_ = events.Wait()
+	if !late.Stop() { // it fails, because its response is cut off
 		t.Error("the event stream stays open")
 	}
 	if out := call("proxy", "GET", "/services"); !strings.Contains(out, "shop_ci") || strings.Contains(out, "blog_web") {
@@ -146,7 +147,8 @@ func TestTaskSockets(t *testing.T) {
 	// Removing the label replaces the task with one that has no socket.
 	s.Docker(t, "m1", "service", "update", "--detach", "--label-rm", "skep.api", "shop_ci")
 	harness.Eventually(t, time.Minute, "the socket is gone", func() error {
-		if containers["ci"] = s.Docker(t, "w1", "ps", "-q", "--filter", "name=shop_ci"); containers["ci"] == "" {
+		containers["ci"] = s.Docker(t, "w1", "ps", "-q", "--filter", "name=shop_ci")
+		if containers["ci"] == "" {
 			return errors.New("no task runs")
 		}
 		return harness.Contains(call("ci", "GET", "/_ping"), "no such file")

@@ -119,7 +119,8 @@ volumes: {data: {}}
 func (f *theft) serveRegistry() string {
 	server := f.Listen(f.t, func(http.ResponseWriter, *http.Request) {})
 	l, err := harness.ListenIn(f.t.Context(), f.Node(f.t, "m1").PID, "127.0.0.1:0")
-	if err = errors.Join(err, server.Listener.Close()); err != nil {
+	err = errors.Join(err, server.Listener.Close())
+	if err != nil {
 		f.t.Fatal(err)
 	}
 	server.Listener = l

@@ -65,7 +65,8 @@ func wantPublished(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost, pa
 
 func wantOutput(t *testing.T, what, got, want string) {
 	t.Helper()
-	if got = strings.Join(strings.Fields(got), " "); got != want {
+	got = strings.Join(strings.Fields(got), " ")
+	if got != want {
 		t.Errorf("%s: got %q, want %q", what, got, want)
 	}
 }

@@ -32,7 +32,8 @@ func TestBusyGibibyte(t *testing.T) {
 		made := r.wantStandby(t, db, since)
 		t.Logf("round %d: paused for %d ms, longest gap between writes %s, sent %d MiB",
 			round+1, made.GetPausedMillis(), r.longestGap(t, db, since), made.GetCopiedBytes()>>20)
-		if since = time.Now(); made.GetPausedMillis() == 0 || made.GetPausedMillis() > 2000 {
+		since = time.Now()
+		if made.GetPausedMillis() == 0 || made.GetPausedMillis() > 2000 {
 			t.Error("the pause is not within its limit")
 		}
 	}

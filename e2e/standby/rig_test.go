@@ -155,7 +155,8 @@ func (r *rig) runs(t *testing.T, kind string) (list []run) {
 func (r *rig) wantWrites(t *testing.T, kind string, since time.Time) (list []run) {
 	t.Helper()
 	harness.Eventually(t, 3*time.Minute, kind+" writes", func() error {
-		if list = r.runs(t, kind); len(list) == 0 || !slices.ContainsFunc(list[len(list)-1].acks, func(a ack) bool { return a.at.After(since) }) {
+		list = r.runs(t, kind)
+		if len(list) == 0 || !slices.ContainsFunc(list[len(list)-1].acks, func(a ack) bool { return a.at.After(since) }) {
 			return errors.New("no new row")
 		}
 		return nil

@@ -75,7 +75,8 @@ func followScript(c net.Conn, in *bufio.Reader) bool {
 	var head string
 	for !strings.HasSuffix(head, "\r\n\r\n") {
 		line, err := in.ReadString('\n')
-		if head += line; err != nil {
+		head += line
+		if err != nil {
 			return false
 		}
 	}

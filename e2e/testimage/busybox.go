@@ -36,7 +36,8 @@ func WriteBusybox(ctx context.Context, file string, refs ...string) error {
 	config = config.DeepCopy()
 	config.Architecture, config.OS = runtime.GOARCH, "linux"
 	config.Config = v1.Config{Cmd: []string{"sh"}, Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}}
-	if img, err = mutate.ConfigFile(img, config); err != nil {
+	img, err = mutate.ConfigFile(img, config)
+	if err != nil {
 		return fmt.Errorf("make image: %w", err)
 	}
 	images := map[name.Tag]v1.Image{}
@@ -67,7 +68,8 @@ func busyboxFS(ctx context.Context) (io.ReadCloser, error) {
 			return
 		}
 		h.Size = int64(len(content))
-		if err = w.WriteHeader(&h); err == nil {
+		err = w.WriteHeader(&h)
+		if err == nil {
 			_, err = io.WriteString(w, content)
 		}
 	}

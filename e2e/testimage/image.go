@@ -64,7 +64,8 @@ func WriteFor(ctx context.Context, file, arch, busybox string) error {
 			Env:        []string{"PATH=/bin"},
 			Labels:     map[string]string{"ref": ref},
 		}
-		if img, err = mutate.ConfigFile(img, config); err != nil {
+		img, err = mutate.ConfigFile(img, config)
+		if err != nil {
 			return fmt.Errorf("make image %s: %w", ref, err)
 		}
 		tag, err := name.NewTag(ref)

@@ -55,7 +55,8 @@ func (s *routedSwarm) wantShares(t *testing.T, want map[string]int) {
 		got := map[string]int{}
 		for range 100 {
 			release, err := s.get(t.Context(), "https://web.test/")
-			if got[release]++; err != nil {
+			got[release]++
+			if err != nil {
 				return err
 			}
 		}

@@ -98,7 +98,8 @@ func wantSuccess(t *testing.T, s *harness.Swarm, node, job string) (number strin
 				number = strings.Trim(string(run.Number), `"`)
 			}
 		}
-		if listed = true; number == "" {
+		listed = true
+		if number == "" {
 			return fmt.Errorf("%s", list)
 		}
 		return nil

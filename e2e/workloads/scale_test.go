@@ -72,7 +72,8 @@ func (s *routedSwarm) readiness(t *testing.T) {
 				client := meshClient()
 				a, errA := s.get(t.Context(), "https://api.test/")
 				b, errB := client.get(t.Context(), "http://api.test:8080/")
-				if routed[a], meshed[b] = true, true; errA != nil || errB != nil {
+				routed[a], meshed[b] = true, true
+				if errA != nil || errB != nil {
 					return errors.Join(errA, errB)
 				}
 				if b == container {

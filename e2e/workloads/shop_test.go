@@ -167,7 +167,8 @@ func (s *shop) wantReleases(t *testing.T, want string) (created int) {
 		}, ids...)...)
 		releases := strings.Fields(strings.NewReplacer("[RELEASE=", "", "]", "").Replace(out))
 		slices.Sort(releases)
-		if created = len(ids); err != nil || strings.Join(releases, " ") != want {
+		created = len(ids)
+		if err != nil || strings.Join(releases, " ") != want {
 			return harness.Unexpected(fmt.Sprint(releases), err)
 		}
 		return nil

@@ -90,7 +90,8 @@ func newProvider(name, token string) (provider, error) {
 // zoneOf returns the longest of the zones that contains a name, with a final dot, or "".
 func zoneOf(name string, zones []string) (longest string) {
 	for _, zone := range zones {
-		if zone = strings.ToLower(strings.TrimSuffix(zone, ".")) + "."; strings.HasSuffix("."+name, "."+zone) && len(zone) > len(longest) {
+		zone = strings.ToLower(strings.TrimSuffix(zone, ".")) + "."
+		if strings.HasSuffix("."+name, "."+zone) && len(zone) > len(longest) {
 			longest = zone
 		}
 	}

@@ -25,7 +25,8 @@ func (m *member) renewExpired(ctx context.Context) (id keystore.Identity, ok boo
 		if k.Addr == m.saved.AdvertiseAddr {
 			continue
 		}
-		if id, err = enroll.Return(ctx, m.creds, k.Addr); err == nil {
+		id, err = enroll.Return(ctx, m.creds, k.Addr)
+		if err == nil {
 			return id, true, nil
 		}
 		m.remotes.Fail(k)

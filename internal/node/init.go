@@ -59,7 +59,8 @@ func (s *membership) Init(ctx context.Context, req swarm.InitRequest) (string, e
 		return "", err
 	}
 	kek := pki.ManagersKEK(&api.Cluster{UnlockKeys: boot.UnlockKeys})
-	if boot.Availability, err = convert.StoreAvailability(req.Availability); err != nil {
+	boot.Availability, err = convert.StoreAvailability(req.Availability)
+	if err != nil {
 		return "", err
 	}
 	for _, p := range req.DefaultAddrPool {

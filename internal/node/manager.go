@@ -140,7 +140,8 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 		Refused: m.recordRefusal, Users: scope.AuthorizeRPC(role.replica),
 	}
 	role.server = wire.NewServer(guard)
-	if role.local, err = wire.NewLocal(guard); err != nil {
+	role.local, err = wire.NewLocal(guard)
+	if err != nil {
 		_ = listen.Close()
 		return nil, err
 	}

@@ -40,7 +40,8 @@ func found(ctx context.Context, now time.Time, spec *api.ClusterSpec, root *pki.
 	var ids [2]string
 	var err error
 	for i := range ids {
-		if ids[i], err = model.NewID(rand.Reader); err != nil {
+		ids[i], err = model.NewID(rand.Reader)
+		if err != nil {
 			return keystore.Identity{}, nil, err
 		}
 	}

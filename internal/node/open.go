@@ -79,16 +79,19 @@ func (s *membership) load(ctx context.Context, kek []byte) (*member, error) {
 		s.mu.Unlock()
 		return nil, err
 	case err != nil:
-		if id, err = s.repairIdentity(ctx, kek, saved, err); err != nil {
+		id, err = s.repairIdentity(ctx, kek, saved, err)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if !ok {
-		if saved, err = s.repairState(ctx, kek, broken); err != nil {
+		saved, err = s.repairState(ctx, kek, broken)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if saved, err = s.currentAddresses(ctx, saved); err != nil {
+	saved, err = s.currentAddresses(ctx, saved)
+	if err != nil {
 		return nil, err
 	}
 	s.backups.BeforeUpgrade(filepath.Join(s.dir, "raft"), s.keys, kek)
@@ -158,7 +161,8 @@ func (s *membership) keep(ctx context.Context, m *member, fault error) {
 			return
 		}
 		var next *member
-		if next, fault = s.load(ctx, s.keys.KEK()); errors.Is(fault, errInactive) || errors.Is(fault, pki.ErrLocked) {
+		next, fault = s.load(ctx, s.keys.KEK())
+		if errors.Is(fault, errInactive) || errors.Is(fault, pki.ErrLocked) {
 			return // reported by the membership state
 		}
 		if fault == nil {

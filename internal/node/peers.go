@@ -126,7 +126,8 @@ func (p *directPeers) listen(ctx context.Context) (release func(), _ error) {
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.offers--; p.offers == 0 {
+		p.offers--
+		if p.offers == 0 {
 			p.closeListener()
 		}
 	}, nil

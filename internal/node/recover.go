@@ -55,7 +55,8 @@ func (s *membership) Recover(ctx context.Context, req *skepv1.RecoverRequest, is
 	if err != nil {
 		return nil, err
 	}
-	if plan.LeavesSwarm, plan.Refusal = leaves, refusal; !req.GetDryRun() {
+	plan.LeavesSwarm, plan.Refusal = leaves, refusal
+	if !req.GetDryRun() {
 		// Once the node has begun to change, a lost connection must not leave it halfway.
 		if err := s.beginRecovery(context.WithoutCancel(ctx), req, saved, plan, isUser); err != nil {
 			return nil, err

@@ -19,7 +19,8 @@ type taskKeys struct {
 // unseal gives the keys to an engine.
 func (k *taskKeys) unseal(ctx context.Context, engine runtime.Sealer) error {
 	err := engine.Unseal(ctx, k.Keys)
-	if k.engineNeedsOld = errors.Is(err, runtime.ErrNotResealed); k.engineNeedsOld {
+	k.engineNeedsOld = errors.Is(err, runtime.ErrNotResealed)
+	if k.engineNeedsOld {
 		return nil // a full disk or a frozen runtime must not stop the agent
 	}
 	return err

@@ -221,7 +221,8 @@ func TestStolenCertificateReachesItsOwnTasksOnly(t *testing.T) {
 		secrets := 0
 		for _, c := range all.GetChanges() {
 			if s := c.GetAssignment().GetSecret(); s != nil {
-				if secrets++; string(s.GetSpec().GetData()) != "of "+victim.name {
+				secrets++
+				if string(s.GetSpec().GetData()) != "of "+victim.name {
 					t.Errorf("the thief gets the secret %s", s.GetSpec().GetAnnotations().GetName())
 				}
 			}

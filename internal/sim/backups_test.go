@@ -119,7 +119,8 @@ func TestDailyBackups(t *testing.T) {
 		w.initSwarm(1)
 		wait := func(n int) (files []string) {
 			w.await(fmt.Sprintf("there are %d backups", n), 3*time.Minute, func() error {
-				if files = backedUp(t, dir, "daily-m1"); len(files) != n {
+				files = backedUp(t, dir, "daily-m1")
+				if len(files) != n {
 					return fmt.Errorf("there are %q", files)
 				}
 				return nil

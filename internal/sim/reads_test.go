@@ -64,7 +64,8 @@ func (r *readers) add(client int, call time.Time, in register, out any) {
 // read queries one machine and returns its response.
 func (r *readers) read(m *machine, client int) (c swarm.Config, err error) {
 	call := time.Now()
-	if err = m.call("GET", "/configs/"+r.id, nil, &c); err == nil {
+	err = m.call("GET", "/configs/"+r.id, nil, &c)
+	if err == nil {
 		r.add(client, call, register{}, c.Spec.Labels["v"])
 	}
 	return c, err

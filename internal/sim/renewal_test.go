@@ -137,7 +137,8 @@ func (o *renewalLab) open() (closed func()) {
 	}
 	tokens := new(api.JoinTokens)
 	for _, token := range []*string{&tokens.Worker, &tokens.Manager} {
-		if *token, err = pki.NewToken(rand.Reader, root.CertPEM, false); err != nil {
+		*token, err = pki.NewToken(rand.Reader, root.CertPEM, false)
+		if err != nil {
 			o.t.Fatal(err)
 		}
 	}

@@ -259,7 +259,8 @@ func TestIsolatedLeader(t *testing.T) {
 		w.await("the others accept writes", 20*time.Second, func() error {
 			for _, m := range w.machines[:3] {
 				if m != old {
-					if elsewhere = write(m, "elsewhere"); elsewhere == nil {
+					elsewhere = write(m, "elsewhere")
+					if elsewhere == nil {
 						return nil
 					}
 				}

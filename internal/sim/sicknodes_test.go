@@ -167,7 +167,8 @@ func TestReleaseOnFaultyNodeOnly(t *testing.T) {
 				w.sleep(time.Minute)
 				events, _ := m.timeline()
 				for _, want := range []string{"Problem began: ", `Problem ended after \w+: `} {
-					if want += regexp.QuoteMeta(cause); len(regexp.MustCompile(want).FindAllString(strings.Join(events, "\n"), -1)) != 1 {
+					want += regexp.QuoteMeta(cause)
+					if len(regexp.MustCompile(want).FindAllString(strings.Join(events, "\n"), -1)) != 1 {
 						t.Errorf("want %q once in:\n%s", want, strings.Join(events, "\n"))
 					}
 				}

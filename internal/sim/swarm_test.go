@@ -341,7 +341,8 @@ func (w *world) any(method, path string, in, out any) error {
 	err := errors.New("no daemon runs")
 	for _, i := range w.random.Perm(len(w.machines)) {
 		if m := w.machines[i]; m.running() {
-			if err = m.call(method, path, in, out); err == nil || !notApplied(err) {
+			err = m.call(method, path, in, out)
+			if err == nil || !notApplied(err) {
 				return err
 			}
 		}
@@ -360,7 +361,8 @@ func (w *world) await(what string, limit time.Duration, check func() error) {
 	w.t.Helper()
 	var err error
 	for end := time.Now().Add(limit); time.Now().Before(end); w.sleep(250 * time.Millisecond) {
-		if err = check(); err == nil {
+		err = check()
+		if err == nil {
 			return
 		}
 	}

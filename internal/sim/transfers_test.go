@@ -118,7 +118,8 @@ func TestRandomMoves(t *testing.T) {
 				if len(list) == 0 || slices.ContainsFunc(before, func(t transfer) bool { return t.ID == list[len(list)-1].ID }) {
 					return errors.Join(err, errors.New("it has not begun"))
 				}
-				if current = list[len(list)-1]; current.Step != steps[round%len(steps)] {
+				current = list[len(list)-1]
+				if current.Step != steps[round%len(steps)] {
 					return fmt.Errorf("%+v", current)
 				}
 				return nil

@@ -65,7 +65,8 @@ func write(out, tag, binary string) error {
 		Entrypoint: []string{path}, User: "65534:65534",
 		Labels: map[string]string{"org.opencontainers.image.title": filepath.Base(binary)},
 	}
-	if img, err = mutate.ConfigFile(img, config); err != nil {
+	img, err = mutate.ConfigFile(img, config)
+	if err != nil {
 		return fmt.Errorf("make image: %w", err)
 	}
 	if err := tarball.WriteToFile(out, ref, img); err != nil {

@@ -31,7 +31,8 @@ func specFields() []fieldPath {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			path := append(slices.Clone(above), f)
-			if all = append(all, path); f.Message() != nil && !f.IsMap() {
+			all = append(all, path)
+			if f.Message() != nil && !f.IsMap() {
 				walk(path, f.Message())
 			}
 		}

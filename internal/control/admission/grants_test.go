@@ -48,7 +48,8 @@ func mounts(sources ...string) func(*api.ServiceSpec) {
 	return fixture.WithContainer(func(c *api.ContainerSpec) {
 		for i, source := range sources {
 			m := &api.Mount{Type: api.Mount_VOLUME, Target: "/m" + strings.Repeat("m", i)}
-			if m.Source, m.Readonly = strings.CutSuffix(source, ":ro"); source[0] == '/' {
+			m.Source, m.Readonly = strings.CutSuffix(source, ":ro")
+			if source[0] == '/' {
 				m.Type = api.Mount_BIND
 			}
 			c.Mounts = append(c.Mounts, m)

@@ -111,7 +111,8 @@ func TestNothingIsAllowedInSteps(t *testing.T) {
 	empty, known, fields := state.View(), edits(), specFields()
 	edit := func(t *rapid.T, spec *api.ServiceSpec) {
 		for range rapid.IntRange(1, 3).Draw(t, "edits") {
-			if spec.Annotations = cmp.Or(spec.GetAnnotations(), new(api.Annotations)); rapid.Bool().Draw(t, "known") {
+			spec.Annotations = cmp.Or(spec.GetAnnotations(), new(api.Annotations))
+			if rapid.Bool().Draw(t, "known") {
 				known[rapid.SampledFrom(slices.Sorted(maps.Keys(known))).Draw(t, "edit")](spec)
 			} else { // rapid prefers the first elements, so the index is scattered
 				editField(t, spec, fields[rapid.Uint32().Draw(t, "field")*2654435761%uint32(len(fields))])

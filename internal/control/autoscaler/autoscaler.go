@@ -142,7 +142,8 @@ func (a *Autoscaler) decide(ctx context.Context, round sampler.Round) error {
 		}
 		d.plan = autoscale.Decide(autoscale.View{Service: v, Tasks: s.TasksByService(id), Sample: *round[id], Memory: d.plan.Memory}, now)
 		present := v.GetSpec().GetReplicated().GetReplicas()
-		if next[id] = d; d.plan.Wanted <= present {
+		next[id] = d
+		if d.plan.Wanted <= present {
 			d.refusal = ""
 		}
 		if d.plan.Replicas != present {

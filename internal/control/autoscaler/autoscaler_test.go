@@ -132,7 +132,8 @@ func TestScalingAndDeploymentsLeaveEachOtherAlone(t *testing.T) {
 		r.must(r.update(read, spec("web:2", label), 0)) // an unchanged file, from a client that read before the scaling
 		r.want(8)
 		now := model.Clone(r.service())
-		if now.Meta, now.Spec = read.GetMeta(), autoscale.Unscaled(now.GetSpec()); !proto.Equal(now, read) {
+		now.Meta, now.Spec = read.GetMeta(), autoscale.Unscaled(now.GetSpec())
+		if !proto.Equal(now, read) {
 			r.Errorf("more than the count has changed:\n%v\n%v", read, now)
 		}
 		if list := history.Of(r.state.View(), r.id); len(list) != 2 || history.Current(r.service(), list) != 0 {

@@ -85,7 +85,8 @@ func (s *step) apply(ctx context.Context, tx *store.Tx) error {
 		}
 		return err != nil
 	}
-	if s.written = s.replicas; s.replicas > present && refused(s.replicas) {
+	s.written = s.replicas
+	if s.replicas > present && refused(s.replicas) {
 		s.written = present + uint64(sort.Search(int(s.replicas-present-1), func(i int) bool { return refused(present + uint64(i) + 1) }))
 	}
 	if s.written == present {

@@ -250,7 +250,8 @@ func TestPeerRequestIsBounded(t *testing.T) {
 	}
 	var last error
 	for range 2 * sourceBurst {
-		if _, last = r.ask("10.9.9.9:1", nil); status.Code(last) == codes.ResourceExhausted {
+		_, last = r.ask("10.9.9.9:1", nil)
+		if status.Code(last) == codes.ResourceExhausted {
 			break
 		}
 	}

@@ -133,7 +133,8 @@ func (r *rotation) next(view *store.Snapshot, now time.Time) []string {
 		if view.Node(id).GetStatus().GetState() != api.NodeStatus_READY {
 			continue // it sees the request when it reconnects, and needs no slot until then
 		}
-		if ready++; ready > room {
+		ready++
+		if ready > room {
 			return ask[:i]
 		}
 		r.asked[id] = now

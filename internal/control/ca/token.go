@@ -64,7 +64,8 @@ func countUse(tx *store.Tx, limited *api.Resource) error {
 		return err
 	}
 	t.Used++
-	if limited, err = pki.PutLimited(limited, t); err != nil {
+	limited, err = pki.PutLimited(limited, t)
+	if err != nil {
 		return err
 	}
 	return tx.Update(limited)

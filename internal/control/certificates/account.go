@@ -95,7 +95,8 @@ func rejectsAccount(err error) bool {
 
 // signUp returns the account of a key in PEM form, and creates it if there is none.
 func (a *authority) signUp(ctx context.Context, keyPEM []byte, stored *skepv1.ACMEAccount) (account acme.Account, err error) {
-	if account.PrivateKey, err = pki.ParseKey(keyPEM); err != nil {
+	account.PrivateKey, err = pki.ParseKey(keyPEM)
+	if err != nil {
 		return account, err
 	}
 	var contact []string

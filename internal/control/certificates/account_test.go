@@ -63,7 +63,8 @@ func (f *fakeAuthority) serveAccount(header http.Header, base, resource string, 
 	id, _ := strconv.Atoi(strings.TrimPrefix(kid, base+"/account/"))
 	if resource == "register" {
 		external, _ := payload.ExternalAccountBinding.signer()
-		if id = slices.IndexFunc(f.accounts, func(a *fakeAccount) bool { return a.key == jwk }); id < 0 {
+		id = slices.IndexFunc(f.accounts, func(a *fakeAccount) bool { return a.key == jwk })
+		if id < 0 {
 			if f.singleUse && slices.ContainsFunc(f.accounts, func(a *fakeAccount) bool { return a.external == external }) {
 				return acme.Problem{Status: http.StatusForbidden, Type: acme.ProblemTypeUnauthorized, Detail: "the external account is used"}
 			}
@@ -128,7 +129,8 @@ func TestKeyChangeSurvivesLeaders(t *testing.T) {
 				former, calls := certs.Keys().Get(w.state.View()), 0
 				w.ca.set(func() {
 					w.ca.intercept = func() bool {
-						if calls++; calls == step {
+						calls++
+						if calls == step {
 							w.kill()
 						}
 						return calls == step

@@ -57,7 +57,8 @@ func (a *authority) run(ctx context.Context) {
 			return
 		}
 		a.store(ctx, func(account *skepv1.ACMEAccount) {
-			if account.Error = ""; err != nil {
+			account.Error = ""
+			if err != nil {
 				account.Error = certs.Printable(err.Error())
 			}
 		})

@@ -137,7 +137,8 @@ func removedRecords(events []model.Event) (hosts []string) {
 // reconcileAll starts and stops the goroutines of all hosts to match the state.
 func (t *term) reconcileAll(ctx context.Context, s *store.Snapshot) {
 	https, hosts := routes.Settings().Get(s), t.table.Reset(s).Hosts
-	if t.enabled = https.GetEnabled(); !t.enabled {
+	t.enabled = https.GetEnabled()
+	if !t.enabled {
 		t.stop()
 		return
 	}

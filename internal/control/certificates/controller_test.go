@@ -103,7 +103,8 @@ func TestLeaderDiesAtEveryStep(t *testing.T) {
 				calls := 0
 				w.ca.set(func() {
 					w.ca.intercept = func() bool {
-						if calls++; calls == step {
+						calls++
+						if calls == step {
 							w.kill()
 						}
 						return calls == step
@@ -299,7 +300,8 @@ func TestTwoYears(t *testing.T) {
 		for d := range 730 {
 			w.point(broken, fmt.Sprint("203.0.113.", random.IntN(250)))
 			w.ca.set(func() {
-				if w.ca.down = d%23 > 15; d == 365 {
+				w.ca.down = d%23 > 15
+				if d == 365 {
 					w.ca.lifetime = 45 * day
 				}
 			})

@@ -100,7 +100,8 @@ func (f *fakeAuthority) count(host string) (orders, issued int) {
 	defer f.Unlock()
 	for _, o := range f.orders {
 		if o.host == host {
-			if orders++; o.leaf != nil {
+			orders++
+			if o.leaf != nil {
 				issued++
 			}
 		}
@@ -121,7 +122,8 @@ func (f *fakeAuthority) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, req.Context().Err()
 	}
 	defer f.Unlock()
-	if f.requests++; f.down || req.Context().Err() != nil || f.intercept != nil && f.intercept() {
+	f.requests++
+	if f.down || req.Context().Err() != nil || f.intercept != nil && f.intercept() {
 		return nil, errors.New("connection refused")
 	}
 	w := httptest.NewRecorder()
@@ -270,10 +272,12 @@ func (f *fakeAuthority) issue(o *fakeOrder, id int, payload []byte) {
 		return
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(int64(id + 1)), DNSNames: csr.DNSNames, NotBefore: trueTime(), NotAfter: trueTime().Add(f.lifetime)}
-	if der, err = x509.CreateCertificate(rand.Reader, template, &x509.Certificate{SubjectKeyId: []byte{1}}, csr.PublicKey, f.key); err == nil {
+	der, err = x509.CreateCertificate(rand.Reader, template, &x509.Certificate{SubjectKeyId: []byte{1}}, csr.PublicKey, f.key)
+	if err == nil {
 		o.leaf, err = x509.ParseCertificate(der)
 	}
-	if o.status = acme.StatusValid; err != nil {
+	o.status = acme.StatusValid
+	if err != nil {
 		f.t.Error(err)
 	}
 }

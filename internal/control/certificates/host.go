@@ -144,7 +144,8 @@ func (h *host) lookUp(ctx context.Context, v certs.View) error {
 	var addresses []string
 	if !routes.Wildcard(h.claim.Host) {
 		var err error
-		if addresses, err = h.resolver.addresses(lookups, h.claim.Host); err != nil {
+		addresses, err = h.resolver.addresses(lookups, h.claim.Host)
+		if err != nil {
 			h.log.Debug("host not looked up", slog.Any("error", err))
 			return nil
 		}

@@ -58,7 +58,8 @@ func (h *host) order(ctx context.Context, v certs.View) error {
 	}
 	url := stored.GetUrl()
 	if url == "" {
-		if url, err = h.placeOrder(ctx, account, v.Record.GetCurrent()); err != nil {
+		url, err = h.placeOrder(ctx, account, v.Record.GetCurrent())
+		if err != nil {
 			return err
 		}
 	}
@@ -152,7 +153,8 @@ func (h *host) authorize(ctx context.Context, account acme.Account, order acme.O
 				return err
 			}
 		}
-		if authz, err = client.PollAuthorization(ctx, account, authz); err != nil {
+		authz, err = client.PollAuthorization(ctx, account, authz)
+		if err != nil {
 			if authz.Status != acme.StatusPending {
 				return h.whyInvalid(ctx, account, order)
 			}
@@ -191,7 +193,8 @@ func (h *host) prepare(ctx context.Context, offered []acme.Challenge) (acme.Chal
 		token = challenge.Token
 	case certs.TLSALPN01:
 		var err error
-		if chain, key, err = certs.ALPNResponse(rand.Reader, h.claim.Host, challenge.KeyAuthorization, h.now()); err != nil {
+		chain, key, err = certs.ALPNResponse(rand.Reader, h.claim.Host, challenge.KeyAuthorization, h.now())
+		if err != nil {
 			return challenge, err
 		}
 	}
@@ -222,7 +225,8 @@ func (h *host) finalize(ctx context.Context, account acme.Account, order acme.Or
 		return fmt.Errorf("create certificate request: %w", err)
 	}
 	// A previous leader may have finalized the order meanwhile. The caller reads its status again.
-	if order, err = h.authority.client.FinalizeOrder(ctx, account, order, csr); order.Status == acme.StatusInvalid {
+	order, err = h.authority.client.FinalizeOrder(ctx, account, order, csr)
+	if order.Status == acme.StatusInvalid {
 		return nil
 	}
 	return err

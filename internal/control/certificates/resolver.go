@@ -75,7 +75,8 @@ func (r resolver) query(ctx context.Context, name string, kind uint16) (answer *
 		config = &dns.ClientConfig{Servers: []string{"127.0.0.1"}, Port: "53"} // as the C library assumes
 	}
 	for _, server := range config.Servers {
-		if answer, err = r.ask(ctx, net.JoinHostPort(server, config.Port), name, kind); err == nil {
+		answer, err = r.ask(ctx, net.JoinHostPort(server, config.Port), name, kind)
+		if err == nil {
 			break
 		}
 	}

@@ -86,10 +86,12 @@ func (c *Copier) assign(
 		if end(); err != nil {
 			return nil, nil, err
 		}
-		if end = next; d.From() == "" {
+		end = next
+		if d.From() == "" {
 			return new(skepv1.LayerSource), end, nil
 		}
-		if err = c.offer(ctx, d.From(), &skepv1.LayerOffer{Image: req.GetImage(), Layer: req.GetLayer(), NodeId: nodeID}); err == nil {
+		err = c.offer(ctx, d.From(), &skepv1.LayerOffer{Image: req.GetImage(), Layer: req.GetLayer(), NodeId: nodeID})
+		if err == nil {
 			return &skepv1.LayerSource{NodeId: d.From(), Addr: imagespec.PeerAddr(s.Node(d.From())), Depth: uint32(d.Depth)}, end, nil
 		}
 		if ctx.Err() != nil {

@@ -150,7 +150,8 @@ func (c *Copier) bring(ctx context.Context, t imagecopies.Transfer) error {
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.granted[g]--; c.granted[g] == 0 {
+		c.granted[g]--
+		if c.granted[g] == 0 {
 			delete(c.granted, g)
 		}
 	}()

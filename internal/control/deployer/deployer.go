@@ -101,7 +101,8 @@ func (d Deployer) Run(ctx context.Context) error {
 		if err != nil {
 			return nil // the term has ended
 		}
-		if changed = stacksOf(events); reset {
+		changed = stacksOf(events)
+		if reset {
 			changed = allStacks(cursor.Snapshot())
 		}
 	}

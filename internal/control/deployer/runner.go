@@ -120,7 +120,8 @@ func (r *runner) complete(ctx context.Context) deployplan.View {
 		v.Observed = r.Observe()
 	}
 	ctx = wire.WithPrincipal(ctx, run.GetPerson())
-	if v.AccessLost = scope.CheckStack(ctx, s, v.Stack); v.AccessLost == nil {
+	v.AccessLost = scope.CheckStack(ctx, s, v.Stack)
+	if v.AccessLost == nil {
 		v.Visible, _ = scope.View(ctx, s) // the check has read the same permissions
 		v.AccessLost = checkRole(s, run.GetPerson())
 	}

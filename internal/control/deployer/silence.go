@@ -17,7 +17,8 @@ const silenceLimit = time.Minute
 // first.
 func (d Deployer) awaitClient(ctx context.Context, j job) {
 	for left := silenceLimit; backoff.Sleep(ctx, left) == nil; {
-		if left = silenceLimit - time.Since(d.Logs.LastAppend(j.stack, j.summaryID)); left > 0 {
+		left = silenceLimit - time.Since(d.Logs.LastAppend(j.stack, j.summaryID))
+		if left > 0 {
 			continue
 		}
 		_, err := d.State.Update(ctx, func(tx *store.Tx) error {

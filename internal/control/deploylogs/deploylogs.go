@@ -101,7 +101,8 @@ func (s *Store) Append(d *skepv1.DeploymentSummary, offset uint64, data []byte) 
 		return log.GetSize(), nil
 	}
 	deployments.AppendLog(log, offset, data)
-	if sealed, err = seal(d, log); err != nil {
+	sealed, err = seal(d, log)
+	if err != nil {
 		return 0, err
 	}
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {

@@ -44,7 +44,8 @@ func TestAttachNetwork(t *testing.T) {
 	taken := false // what the allocator says of the address
 	allocate(t, state, func(task *api.Task) {
 		task.Networks = []*api.NetworkAttachment{{Aliases: task.GetSpec().GetNetworks()[0].GetAliases()}}
-		if task.Status.State = api.TaskState_PENDING; taken {
+		task.Status.State = api.TaskState_PENDING
+		if taken {
 			task.Status = &api.TaskStatus{State: api.TaskState_NEW, Err: "the requested address is in use"}
 		}
 	})

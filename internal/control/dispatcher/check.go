@@ -47,7 +47,8 @@ func (n *networks) order(w *watcher) *skepv1.CheckOrder {
 		return nil
 	}
 	id := w.checks[0]
-	if w.checks = w.checks[1:]; len(w.checks) > 0 {
+	w.checks = w.checks[1:]
+	if len(w.checks) > 0 {
 		w.signal()
 	}
 	u, _ := n.table.Complete(w.nodeID)

@@ -45,7 +45,8 @@ func (a *assigned) volume(view *store.Snapshot, id string) []*api.AssignmentChan
 	if change.GetAction() == api.AssignmentChange_REMOVE {
 		changes = a.release(id)
 	}
-	if a.volumes[id] = change; proto.Equal(change, sent) {
+	a.volumes[id] = change
+	if proto.Equal(change, sent) {
 		return changes
 	}
 	return append(changes, change)

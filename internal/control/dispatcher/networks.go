@@ -257,7 +257,8 @@ func (n *networks) Watch(req *skepv1.WatchNetworksRequest, stream skepv1.Network
 			case <-w.wake:
 			}
 			var open bool
-			if u, open = n.take(w, sent); !open {
+			u, open = n.take(w, sent)
+			if !open {
 				return status.Error(codes.Aborted, "the node's network configuration must be sent again")
 			}
 		}

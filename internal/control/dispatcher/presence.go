@@ -118,7 +118,8 @@ func (t *term) mostSilent(view *store.Snapshot, now, since time.Time, missing []
 		if drained(view, id) {
 			return
 		}
-		if all++; isSilent {
+		all++
+		if isSilent {
 			silent++
 		}
 	}
@@ -232,7 +233,8 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 		next = model.Earlier(next, n.deadline)
 	}
 	for id, back := range t.away {
-		if back = back.Add(stalled); now.Before(back) {
+		back = back.Add(stalled)
+		if now.Before(back) {
 			t.away[id] = back
 			continue
 		}

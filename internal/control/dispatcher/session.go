@@ -133,7 +133,8 @@ func (d *Dispatcher) register(nodeID, session string, streamDone <-chan struct{}
 		n.end()
 	}
 	var err error
-	if fresh.session, err = model.NewID(rand.Reader); err != nil {
+	fresh.session, err = model.NewID(rand.Reader)
+	if err != nil {
 		return nil, nil, "", err
 	}
 	fresh.lastSeen, fresh.deadline = now, now.Add(d.grace(d.period()))

@@ -82,7 +82,8 @@ func (v *nodeVolumes) ReportVolumes(ctx context.Context, req *skepv1.ReportVolum
 		}
 		update, repeat := volumes.Report(tx.Snapshot(), node, req)
 		more, err := update.Save(tx, rand.Reader, replica.EntryObjects)
-		if resp.Repeat = resp.GetRepeat() || repeat || more; err != nil || more {
+		resp.Repeat = resp.GetRepeat() || repeat || more
+		if err != nil || more {
 			return err
 		}
 		return volumes.MarkReported(tx, rand.Reader, nodeID)

@@ -74,7 +74,8 @@ func (r *Recorder) Follow(ctx context.Context) {
 		s := cursor.Snapshot()
 		fresh := timeline.Derive(s, from, changes, r.cfg.Clock())
 		written := slices.ContainsFunc(changes, timeline.Concerns)
-		if pending = append(pending, fresh...); written {
+		pending = append(pending, fresh...)
+		if written {
 			pending = timeline.Unstored(s, slices.Clone(pending))
 		}
 		if over := len(pending) - maxPending; over > 0 {

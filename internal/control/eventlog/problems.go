@@ -43,7 +43,8 @@ func (r *Recorder) watchProblems(ctx context.Context, found chan<- []*skepv1.Eve
 		}
 		evaluated = time.Now()
 		fresh := open.Update(s, r.cfg.Problems(ctx, s), r.cfg.Clock())
-		if interval = max(busyInterval, costFactor*time.Since(evaluated)); len(fresh) == 0 {
+		interval = max(busyInterval, costFactor*time.Since(evaluated))
+		if len(fresh) == 0 {
 			continue
 		}
 		select {

@@ -181,7 +181,8 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		service := s.Service(id)
 		plan := autoupdate.Decide(s, service, clock)
-		if records[id] = plan.Record; plan.Record == nil {
+		records[id] = plan.Record
+		if plan.Record == nil {
 			delete(ids, id)
 			continue
 		}

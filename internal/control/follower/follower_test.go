@@ -68,7 +68,8 @@ func (w *swarm) Digest(_ context.Context, _ string, auth *registry.AuthConfig) (
 	if auth == nil {
 		auth = new(registry.AuthConfig)
 	}
-	if w.asked[auth.Username]++; w.denied != "" && auth.Username == w.denied {
+	w.asked[auth.Username]++
+	if w.denied != "" && auth.Username == w.denied {
 		return "", model.Errorf(model.Denied, "the token has expired")
 	}
 	return w.digest, w.err

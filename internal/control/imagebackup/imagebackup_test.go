@@ -42,7 +42,8 @@ func (n node) image(layers ...ocispec.Descriptor) digest.Digest {
 }
 
 func (n node) read(_ context.Context, blob digest.Digest, to io.Writer) (string, error) {
-	if n.reads[blob]++; n.blobs[blob] == nil {
+	n.reads[blob]++
+	if n.blobs[blob] == nil {
 		return "", model.Errorf(model.NotFound, "no such blob")
 	}
 	_, err := to.Write(n.blobs[blob])

@@ -61,8 +61,9 @@ func Store(ctx context.Context, repo *restic.Repository, all []backups.Snapshot,
 		return err
 	}
 	index, err := json.Marshal(ocispec.Index{Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []ocispec.Descriptor{root}})
-	if err = errors.Join(err, addFile(s.layout, ocispec.ImageIndexFile, index),
-		addFile(s.layout, ocispec.ImageLayoutFile, []byte(`{"imageLayoutVersion":"1.0.0"}`)), s.layout.Close()); err != nil {
+	err = errors.Join(err, addFile(s.layout, ocispec.ImageIndexFile, index),
+		addFile(s.layout, ocispec.ImageLayoutFile, []byte(`{"imageLayoutVersion":"1.0.0"}`)), s.layout.Close())
+	if err != nil {
 		return err
 	}
 	tags, size := []string{backups.SwarmTag + "=" + swarmID, ImageTag + "=" + image.String()}, int64(layout.Len())
@@ -76,7 +77,8 @@ func Store(ctx context.Context, repo *restic.Repository, all []backups.Snapshot,
 // addSmall adds a blob to the layout, and if it is an index or a manifest, the blobs that it lists.
 func (s *storing) addSmall(ctx context.Context, blob digest.Digest, isList bool) (d ocispec.Descriptor, err error) {
 	data := &boundedBuffer{room: maxLayout - s.layoutSize}
-	if d.MediaType, err = s.read(ctx, blob, data); err != nil {
+	d.MediaType, err = s.read(ctx, blob, data)
+	if err != nil {
 		return d, err
 	}
 	d.Digest, d.Size, s.layoutSize = blob, int64(len(data.bytes)), s.layoutSize+len(data.bytes)
@@ -107,7 +109,8 @@ func (s *storing) add(ctx context.Context, d ocispec.Descriptor, isList bool) er
 	if slices.Contains(s.seen, d.Digest) {
 		return nil
 	}
-	if s.seen = append(s.seen, d.Digest); len(s.seen) > maxBlobs {
+	s.seen = append(s.seen, d.Digest)
+	if len(s.seen) > maxBlobs {
 		return fmt.Errorf("the image has more than %d blobs", maxBlobs)
 	}
 	if isList || d.Size <= smallLayer {

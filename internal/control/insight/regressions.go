@@ -33,7 +33,8 @@ func (i *Server) MarkRegressions(ctx context.Context) error {
 				}
 			}
 		}
-		if changed = nil; alarm == nil && len(watched) > 0 {
+		changed = nil
+		if alarm == nil && len(watched) > 0 {
 			alarm = time.After(regressionInterval)
 		}
 		select {
@@ -41,7 +42,8 @@ func (i *Server) MarkRegressions(ctx context.Context) error {
 			return nil // the term ended
 		case <-cursor.Changed():
 			events, reset := cursor.Drain()
-			if changed = changedHistories(events); reset {
+			changed = changedHistories(events)
+			if reset {
 				changed = slices.Collect(cursor.Snapshot().Below(model.DeploymentHistoryKind))
 			}
 		case <-alarm:

@@ -424,7 +424,8 @@ func (b *Broker) PublishLogs(stream api.LogBroker_PublishLogsServer) (err error)
 		if err != nil {
 			return err
 		}
-		if s, err = b.publisher(s, msg, nodeID); err != nil {
+		s, err = b.publisher(s, msg, nodeID)
+		if err != nil {
 			return err
 		}
 		if msg.GetClose() {
@@ -458,7 +459,8 @@ func (b *Broker) publisher(s *subscription, msg *api.PublishLogsMessage, nodeID 
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s = b.subs[msg.GetSubscriptionId()]; b.ctx == nil || s == nil {
+	s = b.subs[msg.GetSubscriptionId()]
+	if b.ctx == nil || s == nil {
 		return nil, status.Error(codes.NotFound, "log subscription not found")
 	}
 	return s, nil

@@ -211,7 +211,8 @@ func (c *services) allocate(v serviceView, changes []model.Change, now time.Time
 		case *api.Service: // the plan replaced the spec, or just the status
 			if change.Kind == model.Update {
 				var edited *api.Service
-				if edited, unserved = c.net.Service(o, v.tasks...); edited != nil {
+				edited, unserved = c.net.Service(o, v.tasks...)
+				if edited != nil {
 					o = edited
 					changes[i].Object = o
 				}

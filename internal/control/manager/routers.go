@@ -43,7 +43,8 @@ func (r *routers) putService(s *store.Snapshot, id string) (changed bool) {
 		changed = changed || r.users[network] == 1
 	}
 	for _, network := range r.networks[id] {
-		if r.users[network]--; r.users[network] == 0 {
+		r.users[network]--
+		if r.users[network] == 0 {
 			delete(r.users, network)
 			changed = true
 		}

@@ -345,7 +345,8 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	var edited *api.Service
 	var unserved error
 	if service != nil {
-		if edited, unserved = c.net.Service(service, v.Tasks...); edited != nil {
+		edited, unserved = c.net.Service(service, v.Tasks...)
+		if edited != nil {
 			v.Service = edited
 		}
 		v.Runs, v.Protected = jobs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())

@@ -101,7 +101,8 @@ func TestEncryptNetworks(t *testing.T) {
 	r := newRig(t, node("1", "203.0.113.1"), node("2", "203.0.113.2"), media)
 	checks := 0
 	r.check = func() *skepv1.NodeNetworks {
-		if checks++; checks > 1 {
+		checks++
+		if checks > 1 {
 			return new(skepv1.NodeNetworks)
 		}
 		if n := r.state.View().Network("n1"); !netspec.EncryptionPending(n) {

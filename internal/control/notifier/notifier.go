@@ -299,7 +299,8 @@ func (t *term) record(ctx context.Context, res result) error {
 		one.delay = min(max(2*one.delay, firstRetry), lastRetry)
 		one.sending, one.retry, r.Error = false, time.Now().Add(one.delay), failure
 	default:
-		if one.sending, one.delay, r.Error = false, 0, ""; res.err != nil {
+		one.sending, one.delay, r.Error = false, 0, ""
+		if res.err != nil {
 			r.Dropped, r.Rejection, r.RejectedAt = r.GetDropped()+1, failure, timestamppb.New(t.cfg.Clock())
 		}
 		r.Queue = slices.DeleteFunc(r.GetQueue(), func(m *skepv1.Notification) bool { return m.GetId() == res.messageID })

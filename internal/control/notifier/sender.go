@@ -56,7 +56,8 @@ func (s Sender) Send(ctx context.Context, t *skepv1.NotifyTarget, swarmID string
 		if bytes.Equal(body, sent) {
 			continue
 		}
-		if sent, err = body, s.request(ctx, http.MethodPost, t.GetUrl(), header, body); !rejected(err) {
+		sent, err = body, s.request(ctx, http.MethodPost, t.GetUrl(), header, body)
+		if !rejected(err) {
 			break
 		}
 	}

@@ -169,7 +169,8 @@ func (o *Ops) rotateTokens(c *api.Cluster, rotation *api.KeyRotation) error {
 			continue
 		}
 		var err error
-		if *t.token, err = pki.NewToken(o.random, c.GetRootCa().GetCaCert(), c.GetFips()); err != nil {
+		*t.token, err = pki.NewToken(o.random, c.GetRootCa().GetCaCert(), c.GetFips())
+		if err != nil {
 			return err
 		}
 	}

@@ -49,8 +49,9 @@ func (o *Ops) planRoot(ctx context.Context, req *api.UpdateClusterRequest) (root
 		}
 	}
 	if plan.To != nil {
-		if plan.Next.RootRotation.CrossSignedCaCert, err = o.crossSign(ctx, cluster.GetRootCa(), plan.To,
-			want.GetExternalCas(), now); err != nil {
+		plan.Next.RootRotation.CrossSignedCaCert, err = o.crossSign(ctx, cluster.GetRootCa(), plan.To,
+			want.GetExternalCas(), now)
+		if err != nil {
 			return rootChange{}, err
 		}
 	}

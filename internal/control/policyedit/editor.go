@@ -51,7 +51,8 @@ type Result struct {
 // Update makes a change in one transaction. Errors are gRPC statuses.
 func (e Editor) Update(ctx context.Context, edit Edit) (r Result, err error) {
 	state := e.State
-	if r.Before, err = state.Read(ctx); err != nil {
+	r.Before, err = state.Read(ctx)
+	if err != nil {
 		return r, wire.ToStatus(err)
 	}
 	if req, ok := edit.Request.(interface{ GetDryRun() bool }); ok && req.GetDryRun() {

@@ -34,7 +34,8 @@ func planData(s *store.Snapshot, updated *api.Node, moves map[string]*NodeMove) 
 			continue
 		}
 		t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, record)
-		if t.Drain = true; err == nil {
+		t.Drain = true
+		if err == nil {
 			err = transfers.Gather(s, t)
 		}
 		if err == nil {
@@ -66,7 +67,8 @@ func checkTarget(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		if c.GetLost() || !slices.Contains(transfers.Names(t), c.GetVolume()) {
 			continue
 		}
-		if taken = append(taken, c.GetNodeId()); c.GetNodeId() == best.GetId() {
+		taken = append(taken, c.GetNodeId())
+		if c.GetNodeId() == best.GetId() {
 			inTheWay = c
 		}
 	}

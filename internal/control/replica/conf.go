@@ -89,7 +89,8 @@ func membershipIn(data []byte) (*api.ClusterSnapshot, error) {
 			return nil, model.Wrap(model.Invalid, protowire.ParseError(n), "decode snapshot")
 		}
 		data = data[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, data); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, data)
+		if n < 0 {
 			return nil, model.Wrap(model.Invalid, protowire.ParseError(n), "decode snapshot")
 		}
 		if number == membershipField && kind == protowire.BytesType {

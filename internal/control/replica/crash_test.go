@@ -115,7 +115,8 @@ func serveSwap(r *Replica, w http.ResponseWriter, req *http.Request) {
 	var err error
 	if op.New == "" {
 		var s *store.Snapshot
-		if s, err = r.Read(req.Context()); err == nil {
+		s, err = r.Read(req.Context())
+		if err == nil {
 			res.Old = valueOf(s, op.Key)
 		}
 	} else {

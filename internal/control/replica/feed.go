@@ -71,7 +71,8 @@ func (f *feed) view() *store.Snapshot { return f.follow().state }
 func (f *feed) follow() *Cursor {
 	for {
 		c := &Cursor{at: f.head.Load()}
-		if c.state = c.at.state.Load(); c.state != nil { // otherwise a newer commit was just published
+		c.state = c.at.state.Load()
+		if c.state != nil { // otherwise a newer commit was just published
 			return c
 		}
 	}

@@ -59,7 +59,8 @@ func TestFollowersAndPublisher(t *testing.T) {
 		group.Go(func() {
 			for seen := 0; seen < states; {
 				events, _, err := c.Next(t.Context())
-				if seen += len(events); err != nil || c.Snapshot() == nil || f.view() == nil {
+				seen += len(events)
+				if err != nil || c.Snapshot() == nil || f.view() == nil {
 					t.Errorf("after %d changes: %v", seen, err)
 					return
 				}

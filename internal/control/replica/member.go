@@ -98,7 +98,8 @@ func (m *member) close() {
 	close(m.r.stopping)
 	m.snap.wait.Wait()
 	m.awaitDisk()
-	if m.voteStateNow = true; m.failure == nil {
+	m.voteStateNow = true
+	if m.failure == nil {
 		if voteState := m.nextVoteState(nil); voteState != nil {
 			m.r.write(m.log, nil, voteState)
 		}
@@ -138,7 +139,8 @@ func (m *member) loop(ctx context.Context) error {
 			continue
 		}
 		if quiet != m.quiet() {
-			if quiet = m.quiet(); quiet {
+			quiet = m.quiet()
+			if quiet {
 				ticker.Stop()
 			} else {
 				period = m.r.Tick()
@@ -202,7 +204,8 @@ func (m *member) quiet() bool { return m.isLeader && m.alone() && len(m.conf.Get
 // reveal whether it was removed. Voters find that out when they request votes.
 func (m *member) askAround() {
 	ros := m.r.members.Load()
-	if m.silentTicks++; ros.votes() || m.silentTicks%electionTick != 0 {
+	m.silentTicks++
+	if ros.votes() || m.silentTicks%electionTick != 0 {
 		return
 	}
 	var msgs []*raftpb.Message

@@ -212,13 +212,15 @@ func (r *Replica) changeMembership(ctx context.Context, decide func(*member) (*r
 		var other *pending
 		var err error
 		if callErr := r.call(ctx, func(m *member) {
-			if other = m.changing(); other != nil {
+			other = m.changing()
+			if other != nil {
 				ended := make(chan error, 1)
 				other.waiting, done = append(other.waiting, waiter{done: ended}), ended
 				return
 			}
 			var cc *raftpb.ConfChange
-			if cc, err = decide(m); err == nil && cc != nil {
+			cc, err = decide(m)
+			if err == nil && cc != nil {
 				done, err = m.proposeConf(cc)
 			}
 		}); callErr != nil {

@@ -52,7 +52,8 @@ func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
 	if voteState.RaftID == p.Self.GetRaftId() && voteState.keeps(raw.Last, raw.HardState) {
 		raw.HardState.Commit = new(max(raw.HardState.GetCommit(), voteState.Agreed))
 	}
-	if p.Votes, err = votesAfter(raw.Snapshot, raw.Entries, raw.HardState.GetCommit()); err != nil {
+	p.Votes, err = votesAfter(raw.Snapshot, raw.Entries, raw.HardState.GetCommit())
+	if err != nil {
 		return nil, err
 	}
 	if raw.Sealed {

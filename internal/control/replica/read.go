@@ -101,7 +101,8 @@ func (m *member) tickReads() {
 	if len(m.reads.round) == 0 {
 		return
 	}
-	if m.reads.ticks++; m.reads.ticks > readTicks {
+	m.reads.ticks++
+	if m.reads.ticks > readTicks {
 		m.answerRound(model.ErrUnconfirmed)
 		m.beginRound()
 	}

@@ -193,9 +193,10 @@ func TestReadAlone(t *testing.T) {
 		var removed <-chan error
 		if err := leader.call(t.Context(), func(m *member) {
 			var err error
-			if removed, err = m.proposeConf(&raftpb.ConfChange{
+			removed, err = m.proposeConf(&raftpb.ConfChange{
 				Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(other.members.Load().self), Context: []byte{},
-			}); err != nil {
+			})
+			if err != nil {
 				t.Error(err)
 			}
 			m.read(done)

@@ -232,7 +232,8 @@ func (r *Replica) publishStatus(leader, number uint64, leading bool) {
 	}
 	next := &term{leader: leader, term: number, leading: leading, changed: make(chan struct{})}
 	if leader == 0 {
-		if next.lost = old.lost; next.lost.IsZero() {
+		next.lost = old.lost
+		if next.lost.IsZero() {
 			next.lost = time.Now()
 		}
 	}

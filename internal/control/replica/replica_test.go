@@ -363,7 +363,8 @@ func TestRemovedBeforeItVoted(t *testing.T) {
 		first := s.nodes[0]
 		second := &api.RaftMember{NodeId: "node2", Addr: "10.0.0.2:2377"}
 		var err error
-		if second.RaftId, err = first.AddMember(t.Context(), second.GetNodeId(), second.GetAddr()); err != nil {
+		second.RaftId, err = first.AddMember(t.Context(), second.GetNodeId(), second.GetAddr())
+		if err != nil {
 			t.Fatal(err)
 		}
 		dir := filepath.Join(s.base, "2")

@@ -59,7 +59,8 @@ func (s raftServer) StreamRaftMessage(
 		if err != nil {
 			return err
 		}
-		if whole, err = join(whole, req.GetMessage()); err != nil {
+		whole, err = join(whole, req.GetMessage())
+		if err != nil {
 			return err
 		}
 	}

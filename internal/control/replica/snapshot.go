@@ -79,7 +79,8 @@ func (r *Replica) writeSnapshot(log durable, meta *raftpb.SnapshotMetadata, stat
 	r.metrics.snapshot.Observe(time.Since(start).Seconds())
 	select {
 	case r.calls <- func(m *member) {
-		if m.failure = broken; broken == nil {
+		m.failure = broken
+		if broken == nil {
 			m.snapshotWritten(meta, data, err)
 		}
 	}:
@@ -126,7 +127,8 @@ func (m *member) afterSnapshot() error {
 	if err != nil {
 		return fmt.Errorf("compact raft log: %w", err)
 	}
-	if kept, err = m.keep(kept, first); err != nil {
+	kept, err = m.keep(kept, first)
+	if err != nil {
 		return fmt.Errorf("compact raft log: %w", err)
 	}
 	if m.snap.last > kept && m.snap.last-kept >= first {
@@ -161,7 +163,8 @@ func (m *member) keep(most, first uint64) (uint64, error) {
 		if err != nil {
 			return 0, err
 		}
-		if bytes += len(entries[0].GetData()); bytes > keptMost {
+		bytes += len(entries[0].GetData())
+		if bytes > keptMost {
 			return n, nil
 		}
 	}

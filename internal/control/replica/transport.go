@@ -343,7 +343,8 @@ func sendMessage(ctx context.Context, client api.RaftClient, msg *raftpb.Message
 	stream, err := client.StreamRaftMessage(ctx)
 	if err == nil {
 		for _, part := range split(msg) {
-			if err = stream.Send(&api.StreamRaftMessageRequest{Message: part}); err != nil {
+			err = stream.Send(&api.StreamRaftMessageRequest{Message: part})
+			if err != nil {
 				break // CloseAndRecv returns the cause
 			}
 			watchdog.Reset(sendWatchdog)

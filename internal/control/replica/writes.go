@@ -168,7 +168,8 @@ func (m *member) tickDisk() {
 	if m.writes.done == nil {
 		return
 	}
-	if m.writes.ticks++; m.writes.ticks < diskTicks || !m.isLeader || m.alone() {
+	m.writes.ticks++
+	if m.writes.ticks < diskTicks || !m.isLeader || m.alone() {
 		return
 	}
 	m.writes.ticks = 0 // retry after the same interval

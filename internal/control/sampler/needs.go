@@ -38,7 +38,8 @@ func (n needs) apply(events []model.Event) {
 func (n needs) put(id string, v *api.Service) {
 	p, _ := autoscale.Of(v.GetSpec())
 	detail := hasCanaries(v) && routes.Labeled(v)
-	if n[id] = (need{cpu: p.NeedsCPU(), router: p.NeedsRouter() || detail, detail: detail}); n[id] == (need{}) {
+	n[id] = (need{cpu: p.NeedsCPU(), router: p.NeedsRouter() || detail, detail: detail})
+	if n[id] == (need{}) {
 		delete(n, id)
 	}
 }

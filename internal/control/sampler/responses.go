@@ -42,7 +42,8 @@ func (r *Responses) Report(nodeID string, serviceIDs []string) {
 	if slices.Equal(r.reported[nodeID], serviceIDs) {
 		return
 	}
-	if r.reported[nodeID] = serviceIDs; len(serviceIDs) == 0 {
+	r.reported[nodeID] = serviceIDs
+	if len(serviceIDs) == 0 {
 		delete(r.reported, nodeID)
 	}
 	select {

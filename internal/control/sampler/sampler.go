@@ -97,7 +97,8 @@ func (s *Sampler) Run(ctx context.Context) error {
 				needs.apply(events)
 			}
 		case <-due:
-			if due = nil; len(needs) > 0 {
+			due = nil
+			if len(needs) > 0 {
 				due = time.After(autoscale.Every)
 			}
 			last = s.sample(ctx, cursor.Snapshot(), needs, last)

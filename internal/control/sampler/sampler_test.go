@@ -60,7 +60,8 @@ func run(t *testing.T, test func(*rig)) {
 func (r *rig) ask(_ context.Context, nodeID string, _ *skepv1.UsageQuery) (*skepv1.UsageAnswer, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.asked++; r.answers[nodeID] == nil {
+	r.asked++
+	if r.answers[nodeID] == nil {
 		return nil, errors.New("unreachable")
 	}
 	return r.answers[nodeID], nil

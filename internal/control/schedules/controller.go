@@ -230,7 +230,8 @@ func (t *term) decide(s *store.Snapshot, id string) jobs.Plan {
 	}
 	plan := jobs.Decide(jobs.View{State: s, ServiceID: id, Clock: clock, Skew: t.clocks.skew(clock, now), Since: j.since}, now)
 	j.wake, t.wake = plan.Wake, model.Earlier(t.wake, plan.Wake)
-	if t.jobs[id] = j; plan.Record == nil {
+	t.jobs[id] = j
+	if plan.Record == nil {
 		delete(t.jobs, id)
 	}
 	return plan
@@ -249,7 +250,8 @@ func (t *term) write(ctx context.Context, ids []string) (int, error) {
 			if err := plan.Apply(tx, rand.Reader); err != nil {
 				return err
 			}
-			if size += len(plan.Record.GetSpec()); size > batchBytes/3 { // the service has two more specs
+			size += len(plan.Record.GetSpec())
+			if size > batchBytes/3 { // the service has two more specs
 				break
 			}
 		}

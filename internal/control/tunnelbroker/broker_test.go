@@ -179,7 +179,8 @@ func TestSlowReader(t *testing.T) {
 		defer r.serve("n1", map[string]tunnel.Handler{"flood": func(ctx context.Context, c *tunnel.Conn) error {
 			for block := make([]byte, 1<<15); ctx.Err() == nil; {
 				n, err := c.Write(block)
-				if written += n; err != nil {
+				written += n
+				if err != nil {
 					return err
 				}
 			}

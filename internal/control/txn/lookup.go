@@ -71,7 +71,8 @@ func Read[T model.Object](ctx context.Context, state State, table model.Table, i
 	if err := RequireID(id); err != nil {
 		return none, nil, err
 	}
-	if s, err = state.Read(ctx); err != nil {
+	s, err = state.Read(ctx)
+	if err != nil {
 		return none, nil, err
 	}
 	found, err := Lookup[T](s, table, id)

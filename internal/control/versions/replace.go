@@ -54,7 +54,8 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	if !sameTemplate || !rollout.Replacing(current) || orch.Outdates(old, w.Spec) {
 		s.SpecVersion = orch.NextSpecVersion(s)
 	}
-	if s.Spec = w.Spec; sameTemplate {
+	s.Spec = w.Spec
+	if sameTemplate {
 		if rollout.Amend(current, s.GetSpecVersion().GetIndex()); same || rollout.PausedByFailure(current) && !sameReaction(old, w.Spec) {
 			rollout.Resume(current)
 		}

@@ -164,7 +164,8 @@ func (v Kind) Succeed(tx *store.Tx, current, next model.Object, needed func(id s
 			return out, err
 		}
 	}
-	if out.FormerName, err = v.retire(tx, current, number); err != nil {
+	out.FormerName, err = v.retire(tx, current, number)
+	if err != nil {
 		return out, err
 	}
 	SetLabel(SpecOf(next).GetAnnotations(), v.numberLabel, strconv.FormatUint(out.Number, 10))
@@ -186,7 +187,8 @@ func workingValues(s *store.Snapshot, current model.Object) []string {
 
 // Revive exchanges the current version with a former one, which gets the given annotations.
 func (v Kind) Revive(tx *store.Tx, current, former model.Object, a *api.Annotations) (revived model.Object, formerName string, err error) {
-	if formerName, err = v.retire(tx, current, v.number(tx.Snapshot(), current)); err != nil {
+	formerName, err = v.retire(tx, current, v.number(tx.Snapshot(), current))
+	if err != nil {
 		return nil, "", err
 	}
 	revived = model.Clone(former)

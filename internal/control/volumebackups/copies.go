@@ -52,7 +52,8 @@ func (c *Controller) newCopying(ctx context.Context, stack, source string) (*cop
 		return nil, err
 	}
 	r := &copying{c: c, s: s, stack: stack, source: source, listings: map[string]*listing{}}
-	if r.user, err = scope.Of(ctx, s); err != nil {
+	r.user, err = scope.Of(ctx, s)
+	if err != nil {
 		return nil, err
 	}
 	r.isGranted = teams.Of(s).GrantsFor(r.scope(), stack+"_x").Has(grants.Backups, source)
@@ -132,7 +133,8 @@ func (c *Controller) GetStackCopy(ctx context.Context, req *skepv1.GetStackCopyR
 	}
 	record := stackcopies.Get(r.s, r.stack)
 	if r.source != "" {
-		if record, err = r.record(ctx); err != nil {
+		record, err = r.record(ctx)
+		if err != nil {
 			return nil, wire.ToStatus(err)
 		}
 	}
@@ -252,7 +254,8 @@ func (r *copying) choose(ctx context.Context, v *restores.CopyVolume) (warnings 
 		if !r.isGranted {
 			q.user = r.user
 		}
-		if all, err = r.c.open(ctx, q, slot, series, p.GetTarget()); err != nil {
+		all, err = r.c.open(ctx, q, slot, series, p.GetTarget())
+		if err != nil {
 			return nil, err
 		}
 		r.listings[series.Path()] = all

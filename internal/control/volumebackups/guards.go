@@ -36,7 +36,8 @@ func checkDirectory(ctx context.Context, s *store.Snapshot, slots []*skepv1.Slot
 	}
 	if !slices.ContainsFunc(slots, isGranted) {
 		advice := "ask an admin"
-		if needed.Stack = stackname.FromLabel(volumes.Service(s, slots[0]).GetSpec().GetAnnotations()); needed.GetStack() != "" {
+		needed.Stack = stackname.FromLabel(volumes.Service(s, slots[0]).GetSpec().GetAnnotations())
+		if needed.GetStack() != "" {
 			advice += ", who can also run `" + grants.Command(needed) + "`"
 		}
 		return model.Errorf(model.Denied, "permission denied: the stack of service %s has no grant to %s %s: %s",

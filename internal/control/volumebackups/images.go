@@ -107,7 +107,8 @@ func (c *Controller) findOrigin(ctx context.Context, s *store.Snapshot, i *backu
 	for _, id := range asked {
 		switch found, err := c.cfg.Images.OwnDigest(ctx, id, i.Name); {
 		case err == nil && digest.Digest(found).Validate() == nil:
-			if i.Digest = found; !isUsed {
+			i.Digest = found
+			if !isUsed {
 				i.NodeIDs = []string{id}
 			}
 			return true, nil

@@ -54,13 +54,15 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 		return nil, err
 	}
 	q := &query{state: s, named: named, clock: c.cfg.Clock()}
-	if q.user, err = scope.Of(ctx, s.Whole()); err != nil {
+	q.user, err = scope.Of(ctx, s.Whole())
+	if err != nil {
 		return nil, err
 	}
 	if backups.IsDirectory(selector.GetName()) {
 		selector.Name = path.Clean(selector.GetName())
 	}
-	if q.subject, err = restores.Find(s, selector.GetName()); err != nil {
+	q.subject, err = restores.Find(s, selector.GetName())
+	if err != nil {
 		return nil, err
 	}
 	for _, series := range q.subject.Series {

@@ -55,13 +55,15 @@ func (c *Controller) addAllSlots(
 		other := l
 		if number != l.GetSlot().GetSlot() {
 			var err error
-			if other, err = c.openSlot(ctx, l, number); err != nil {
+			other, err = c.openSlot(ctx, l, number)
+			if err != nil {
 				return err
 			}
 		}
 		for _, b := range other.GetBackups() {
 			at := b.GetTime().AsTime()
-			if last = number; at.After(newest[b.GetSwarm()].GetTime().AsTime()) && (sel.GetAt() == nil || !at.After(sel.GetAt().AsTime())) {
+			last = number
+			if at.After(newest[b.GetSwarm()].GetTime().AsTime()) && (sel.GetAt() == nil || !at.After(sel.GetAt().AsTime())) {
 				newest[b.GetSwarm()] = b
 			}
 		}

@@ -45,7 +45,8 @@ func FindBackups(
 			repo, err := Repository(s, &skepv1.BackupLocator{
 				Target: f.Target, Slot: &skepv1.Slot{Service: f.Series.Service, Slot: f.Series.Slot}, All: f.Series.All,
 			})
-			if f.Err = err; err == nil {
+			f.Err = err
+			if err == nil {
 				f.Backups, f.Err = list(ctx, repo)
 			}
 			return nil
@@ -193,7 +194,8 @@ var errDryRun = errors.New("dry run")
 func (c *Controller) SkipRestore(ctx context.Context, req *skepv1.SkipRestoreRequest) (*skepv1.SkipRestoreResponse, error) {
 	resp := new(skepv1.SkipRestoreResponse)
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) (err error) {
-		if resp.Places, err = recoveryplan.Skip(tx, c.cfg.Random, req.GetName()); err != nil {
+		resp.Places, err = recoveryplan.Skip(tx, c.cfg.Random, req.GetName())
+		if err != nil {
 			return err
 		} else if req.GetDryRun() {
 			return errDryRun

@@ -50,7 +50,8 @@ func (c *Controller) recoverImage(ctx context.Context, target string, image *ske
 			if i.GetName() != image.GetName() || i.GetDigest() != image.GetDigest() {
 				continue
 			}
-			if i.Restored = failure == nil; failure != nil {
+			i.Restored = failure == nil
+			if failure != nil {
 				i.Error = backups.Shorten(failure.Error())
 			}
 		}

@@ -46,7 +46,8 @@ func (c *Controller) restoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	}
 	r := &restoration{listing: l, c: c, req: req, backup: b, locator: l.locate(b), listings: list}
 	r.locator.Primary = primary
-	if r.warnings, err = restores.Check(l.state, l.with(list), b, req); err != nil {
+	r.warnings, err = restores.Check(l.state, l.with(list), b, req)
+	if err != nil {
 		return nil, err
 	}
 	t, err := r.transfer(ctx)

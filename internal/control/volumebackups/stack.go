@@ -219,10 +219,12 @@ func (c *Controller) newRestoration(
 	ctx context.Context, s *store.Snapshot, req *skepv1.RestoreStackRequest, slot *skepv1.Slot,
 ) (_ *restoration, err error) {
 	q := &query{state: s, named: req.GetNode(), clock: c.cfg.Clock()}
-	if q.user, err = scope.Of(ctx, s.Whole()); err != nil {
+	q.user, err = scope.Of(ctx, s.Whole())
+	if err != nil {
 		return nil, err
 	}
-	if q.subject, err = restores.Find(s, volumes.SlotName(slot)); err != nil {
+	q.subject, err = restores.Find(s, volumes.SlotName(slot))
+	if err != nil {
 		return nil, err
 	}
 	selector := &skepv1.BackupSelector{Name: volumes.SlotName(slot), Target: req.GetTarget(), At: req.GetAt()}

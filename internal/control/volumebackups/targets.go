@@ -87,7 +87,8 @@ func (c *Controller) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupT
 
 func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 	location, err := backups.ParseLocation(given.GetLocation())
-	if err = cmp.Or(backups.CheckName(given.GetName()), err); err != nil {
+	err = cmp.Or(backups.CheckName(given.GetName()), err)
+	if err != nil {
 		return nil, model.Errorf(model.Invalid, "backup target %.63q: %w", given.GetName(), err)
 	}
 	identity, err := age.ParseX25519Identity(given.GetRecoveryKey())
@@ -216,7 +217,8 @@ func (c *Controller) ListBackupTargets(ctx context.Context, _ *skepv1.ListBackup
 	}
 	resp := new(skepv1.ListBackupTargetsResponse)
 	for _, t := range backups.Targets(s) {
-		if t.RecoveryKey = ""; access.Role != users.Admin {
+		t.RecoveryKey = ""
+		if access.Role != users.Admin {
 			t = &skepv1.BackupTarget{Name: t.GetName()}
 		}
 		resp.Targets = append(resp.Targets, t)
@@ -232,7 +234,8 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 		if err := backups.CheckName(req.GetName()); err != nil {
 			return model.Errorf(model.Invalid, "%w", err)
 		}
-		if target, err = backups.Target(s, req.GetName()); err != nil {
+		target, err = backups.Target(s, req.GetName())
+		if err != nil {
 			return err
 		}
 		inventory := backups.Take(s)

@@ -135,7 +135,8 @@ func attempts(status *skepv1.BackupStatus, tests bool) uint64 {
 // order returns the call for a backup or a test.
 func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action) (*skepv1.VolumeCall, error) {
 	repo, err := repository(s, slot.Target, slot.Series().Path())
-	if err = cmp.Or(transfers.CheckNode(s.Node(slot.Record.GetCurrent().GetNodeId())), err); err != nil {
+	err = cmp.Or(transfers.CheckNode(s.Node(slot.Record.GetCurrent().GetNodeId())), err)
+	if err != nil {
 		return nil, err
 	}
 	owner := backups.OwnerOf(s)
@@ -184,7 +185,8 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot, beingTested 
 		switch err = conn.ReceiveReply(reply); {
 		case err != nil:
 		case reply.GetStop() && slot.Config.Mode == backups.Stop:
-			if _, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Hold(tx, c.cfg.Random, slot.Record) }); err == nil {
+			_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Hold(tx, c.cfg.Random, slot.Record) })
+			if err == nil {
 				err = conn.Send(new(skepv1.VolumeCall))
 			}
 		case reply.GetResume():
@@ -252,7 +254,8 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	if skip != "" {
 		delete(call.GetBackup().GetLabels(), volumespec.BackupTestLabel)
 	} else if slot.Config.Test != nil {
-		if call.Task, err = proto.Marshal(containeropt.Hardened(signatures.Given(s, logins.Given(s, slot.Task)))); err != nil {
+		call.Task, err = proto.Marshal(containeropt.Hardened(signatures.Given(s, logins.Given(s, slot.Task))))
+		if err != nil {
 			return fmt.Errorf("encode a task: %w", err)
 		}
 	}

@@ -51,7 +51,8 @@ func (c Controller) Run(ctx context.Context) error {
 		for events, reset := []model.Event(nil), true; ; {
 			r.route(cursor.Snapshot(), events, reset)
 			var err error
-			if events, reset, err = cursor.Next(ctx); err != nil {
+			events, reset, err = cursor.Next(ctx)
+			if err != nil {
 				return err
 			}
 		}
@@ -100,7 +101,8 @@ func (r *router) route(s *store.Snapshot, events []model.Event, reset bool) {
 func (r *router) noteTask(t *api.Task, exists bool) {
 	for _, a := range t.GetVolumes() {
 		v := r.volume(a.GetId())
-		if v.tasks[t.GetId()] = true; !exists {
+		v.tasks[t.GetId()] = true
+		if !exists {
 			delete(v.tasks, t.GetId())
 		}
 		v.signal()

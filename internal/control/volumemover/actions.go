@@ -23,14 +23,16 @@ func (m *Mover) act(ctx context.Context, t *skepv1.VolumeTransfer, action transf
 	delay := retryDelay
 	switch action {
 	case transfers.Proceed:
-		if err = m.proceed(ctx, t); err == nil {
+		err = m.proceed(ctx, t)
+		if err == nil {
 			log.Info("volumes switched to their new copy")
 		} else if !volumecall.Transient(err) && ctx.Err() == nil {
 			m.act(ctx, t, transfers.GiveUp, err.Error())
 			return
 		} else if !errors.Is(err, transfers.ErrChanged) {
 			m.note(t.GetId(), func(p *progress) {
-				if p.text, p.stalled = "retrying: "+err.Error(), cmp.Or(p.stalled, time.Now()); ctx.Err() == nil {
+				p.text, p.stalled = "retrying: "+err.Error(), cmp.Or(p.stalled, time.Now())
+				if ctx.Err() == nil {
 					p.lastError = err.Error()
 				}
 			})
@@ -39,7 +41,8 @@ func (m *Mover) act(ctx context.Context, t *skepv1.VolumeTransfer, action transf
 		log.Warn("transfer of volumes given up", slog.String("reason", why))
 		err = m.update(ctx, func(tx *store.Tx) error { return transfers.Fail(tx, m.cfg.Random, t, why) })
 	case transfers.Unlock:
-		if err = m.tell(ctx, t.GetFromNodeId(), skepv1.VolumeCall_UNDO, t); err == nil {
+		err = m.tell(ctx, t.GetFromNodeId(), skepv1.VolumeCall_UNDO, t)
+		if err == nil {
 			err = m.update(ctx, func(tx *store.Tx) error { return transfers.Undone(tx, m.cfg.Random, t) })
 		}
 	case transfers.CleanUp:
@@ -47,7 +50,8 @@ func (m *Mover) act(ctx context.Context, t *skepv1.VolumeTransfer, action transf
 	case transfers.NoteRunning:
 		err = m.edit(ctx, t, func(t *skepv1.VolumeTransfer) { t.RanAt = timestamppb.New(m.cfg.Clock()) })
 	case transfers.Purge:
-		if err, delay = m.tell(ctx, t.GetFromNodeId(), skepv1.VolumeCall_PURGE, t), cleanupDelay; err != nil {
+		err, delay = m.tell(ctx, t.GetFromNodeId(), skepv1.VolumeCall_PURGE, t), cleanupDelay
+		if err != nil {
 			break
 		}
 		log.Info("old copy of volumes deleted")

@@ -62,7 +62,8 @@ func (t *term) drain(ctx context.Context, s *store.Snapshot) bool {
 // startDrain begins the move of a slot, or records why it cannot. It takes a node in avoid only if no other will do.
 func (m *Mover) startDrain(ctx context.Context, s *store.Snapshot, slot volumes.Slot, avoid []string) error {
 	t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, slot)
-	if t.Drain = true; err == nil {
+	t.Drain = true
+	if err == nil {
 		err = m.plan(ctx, s, t, avoid, false)
 	}
 	if err == nil {
@@ -76,7 +77,8 @@ func (m *Mover) startDrain(ctx context.Context, s *store.Snapshot, slot volumes.
 	}
 	refusal := &skepv1.VolumeTransfer{Slots: t.GetSlots(), Drain: true, FromNodeId: t.GetFromNodeId(), From: t.GetFrom()}
 	why := err.Error()
-	if refusal.Id, err = model.NewID(m.cfg.Random); err != nil {
+	refusal.Id, err = model.NewID(m.cfg.Random)
+	if err != nil {
 		return err
 	}
 	return m.update(ctx, func(tx *store.Tx) error { return transfers.Refuse(tx, m.cfg.Random, refusal, why) })

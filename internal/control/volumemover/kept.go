@@ -73,7 +73,8 @@ func (m *Mover) RemoveStandby(ctx context.Context, req *skepv1.KeptStandbySelect
 		if err != nil {
 			return err
 		}
-		if resp = describeKept(tx.Snapshot(), b); req.GetDryRun() {
+		resp = describeKept(tx.Snapshot(), b)
+		if req.GetDryRun() {
 			return nil
 		}
 		return standby.Discard(tx, m.cfg.Random, b)

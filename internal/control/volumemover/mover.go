@@ -176,7 +176,8 @@ func concerns(e model.Event) bool {
 // pass starts and cancels jobs. It returns when to look again, or zero.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (wait time.Duration) {
 	for _, transfer := range transfers.List(s) {
-		if wait = cmp.Or(wait, idleInterval); !transfers.Ended(transfer) || transfers.Starting(transfer) {
+		wait = cmp.Or(wait, idleInterval)
+		if !transfers.Ended(transfer) || transfers.Starting(transfer) {
 			wait = busyInterval
 		}
 		action, why := t.decide(s, transfer)

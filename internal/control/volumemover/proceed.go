@@ -84,7 +84,8 @@ func (r *run) prepare(ctx context.Context) error {
 	waited := false
 	for why := transfers.Obstacle(r.cfg.State.View(), r.t); why != ""; why = transfers.Obstacle(r.cfg.State.View(), r.t) {
 		r.say(why)
-		if waited = true; backoff.Sleep(ctx, retryDelay) != nil {
+		waited = true
+		if backoff.Sleep(ctx, retryDelay) != nil {
 			return ctx.Err()
 		}
 	}

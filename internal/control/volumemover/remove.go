@@ -64,7 +64,8 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 	r := &removal{RemoveVolumeResponse: new(skepv1.RemoveVolumeResponse), name: name}
 	copies := slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
 	if node != "" {
-		if r.only, err = nodeOfCopy(s, copies, node); err != nil {
+		r.only, err = nodeOfCopy(s, copies, node)
+		if err != nil {
 			return nil, err
 		}
 	}

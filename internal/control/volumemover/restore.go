@@ -62,8 +62,10 @@ func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.V
 		return err
 	}
 	freed := uint64(0)
-	if err = checkRestoreRoom(t, target, freed); err != nil && prunes(s) {
-		if target, freed, err = m.prune(ctx, t, target, dryRun); err != nil {
+	err = checkRestoreRoom(t, target, freed)
+	if err != nil && prunes(s) {
+		target, freed, err = m.prune(ctx, t, target, dryRun)
+		if err != nil {
 			return err
 		}
 		err = checkRestoreRoom(t, target, freed)

@@ -66,7 +66,8 @@ func checkRestoreRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply, free
 	size, beside, growth := int64(t.GetBytes()), -int64(freed), map[string]int64{}
 	for _, d := range t.GetDirectories() {
 		state := d.GetState()
-		if size -= int64(d.GetBytes()); isSkipped(t, d) {
+		size -= int64(d.GetBytes())
+		if isSkipped(t, d) {
 			continue
 		}
 		more := max(0, int64(d.GetBytes())-int64(state.GetUsedBytes()))
@@ -111,7 +112,8 @@ func (m *Mover) prune(
 	if dryRun || err == nil && reply.GetFreedBytes() == 0 { // after an error, the lack of room is what the user must know
 		return target, reply.GetFreedBytes(), nil
 	}
-	if target, err = m.describeNodes(ctx, t, true); err != nil {
+	target, err = m.describeNodes(ctx, t, true)
+	if err != nil {
 		return nil, 0, err
 	}
 	return target, 0, m.checkDirectories(ctx, t, true)

@@ -129,7 +129,8 @@ func (m *Mover) ListTransfers(ctx context.Context, _ *skepv1.ListTransfersReques
 	resp := new(skepv1.ListTransfersResponse)
 	for _, t := range transfers.List(s) {
 		shown := m.forUsers(t)
-		if shown.Retained = transfers.Retains(s, t); transfers.Starting(t) {
+		shown.Retained = transfers.Retains(s, t)
+		if transfers.Starting(t) {
 			shown.Progress = startError(s, t)
 		}
 		resp.Transfers = append(resp.Transfers, shown)
@@ -147,7 +148,8 @@ func (m *Mover) forUsers(t *skepv1.VolumeTransfer) *skepv1.VolumeTransfer {
 		}
 	}
 	for _, d := range t.GetDirectories() {
-		if d.Within, d.Inner = "", nil; d.GetState() != nil {
+		d.Within, d.Inner = "", nil
+		if d.GetState() != nil {
 			d.State.Containers, d.State.Busy = nil, false
 		}
 	}

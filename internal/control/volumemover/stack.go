@@ -95,7 +95,8 @@ func (m *Mover) MoveStack(ctx context.Context, req *skepv1.MoveStackRequest) (*s
 
 func (m *Mover) moveStack(ctx context.Context, req *skepv1.MoveStackRequest) (*skepv1.StackTransfer, error) {
 	s, err := m.ReadStack(ctx, req.GetStack())
-	if err = cmp.Or(err, checkRate(req.GetRate())); err != nil {
+	err = cmp.Or(err, checkRate(req.GetRate()))
+	if err != nil {
 		return nil, err
 	}
 	if req.GetNode() == "" {
@@ -192,7 +193,8 @@ func planRevert(
 	known := slices.Clone(revert.Irreversible)
 	for _, earlier := range revert.Earlier {
 		names := transfers.Names(earlier)
-		if known = append(known, names...); slices.ContainsFunc(names, isSkipped) {
+		known = append(known, names...)
+		if slices.ContainsFunc(names, isSkipped) {
 			notes = append(notes, "volume "+strings.Join(names, ", ")+" is not reverted, because --skip names it")
 			continue
 		}

@@ -111,7 +111,8 @@ func (r *replication) keepImages(ctx context.Context, t *skepv1.VolumeTransfer) 
 	pulled := map[string]uint64{} // the versions of the services, by ID
 	for failures := 0; ; {
 		failure := r.pullChanged(ctx, t, pulled)
-		if failures++; failure == "" {
+		failures++
+		if failure == "" {
 			failures = 0
 		}
 		if ctx.Err() == nil {

@@ -48,7 +48,8 @@ func (r *replication) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if r.failures++; r.failures == 1 { // the direct connection gets another try, as it may only have been interrupted
+		r.failures++
+		if r.failures == 1 { // the direct connection gets another try, as it may only have been interrupted
 			r.forgetProgress(r.group.Current.GetId())
 		}
 		if err != nil {
@@ -162,7 +163,8 @@ func (r *replication) round(ctx context.Context, d *run) error {
 	}
 	if capture.GetCaptured() {
 		rest, err := d.round(ctx, defaultRate)
-		if copied += rest; err != nil {
+		copied += rest
+		if err != nil {
 			return err
 		}
 	}
@@ -180,7 +182,8 @@ func (r *replication) round(ctx context.Context, d *run) error {
 func (r *run) catchUp(ctx context.Context) (total uint64, _ error) {
 	for pass := 1; ; pass++ {
 		bytes, err := r.round(ctx, defaultRate)
-		if total += bytes; err != nil || bytes < smallRound || pass == maxLivePasses {
+		total += bytes
+		if err != nil || bytes < smallRound || pass == maxLivePasses {
 			return total, err
 		}
 	}

@@ -58,7 +58,8 @@ func setTarget(s *store.Snapshot, t *skepv1.VolumeTransfer, node string) error {
 // check completes the transfer of a user, and returns a warning for each directory that it leaves out.
 func (m *Mover) check(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, dryRun bool) (warnings []string, _ error) {
 	err := m.plan(ctx, s, t, nil, dryRun)
-	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err != nil {
+	err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err)
+	if err != nil {
 		return nil, err
 	}
 	return dropSkipped(t), nil
@@ -69,7 +70,8 @@ func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTra
 	if t.GetKind() == skepv1.VolumeTransfer_MOVE && t.GetToNodeId() == t.GetFromNodeId() {
 		return model.Errorf(model.Precondition, "the data of %s is on node %s already", volumes.SlotName(t.GetSlots()[0]), t.GetTo())
 	}
-	if t.Id, err = model.NewID(m.cfg.Random); err != nil {
+	t.Id, err = model.NewID(m.cfg.Random)
+	if err != nil {
 		return err
 	}
 	t.Rate = cmp.Or(t.GetRate(), defaultRate)
@@ -105,7 +107,8 @@ func chooseTarget(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransf
 			return err
 		}
 		constraints, _ := constraint.ParseConstraints(teams.NodesOf(s, transfers.Owner(t))) // validated when stored
-		if err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo()); constraint.MatchAll(constraints, to) {
+		err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo())
+		if constraint.MatchAll(constraints, to) {
 			err = check(ctx, t)
 		}
 		if kind := model.KindOf(err); err == nil || !chosen || kind != model.Exists && kind != model.Exhausted && kind != model.Denied {
@@ -170,7 +173,8 @@ func (m *Mover) describeNodes(ctx context.Context, t *skepv1.VolumeTransfer, fir
 			describe.Transfer = t
 		}
 		var err error
-		if old, err = m.call(ctx, t.GetFromNodeId(), describe); err != nil {
+		old, err = m.call(ctx, t.GetFromNodeId(), describe)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -260,7 +264,8 @@ func (m *Mover) fillIn(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) error
 
 func (m *Mover) assignNewIDs(t *skepv1.VolumeTransfer) (err error) {
 	for _, v := range t.GetVolumes() {
-		if v.NewId, err = model.NewID(m.cfg.Random); err != nil {
+		v.NewId, err = model.NewID(m.cfg.Random)
+		if err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,8 @@ func Parse(text, zoneName string) (s Schedule, err error) {
 			zoneName, words = name, words[1:]
 		}
 	}
-	if s.zone, err = Zone(zoneName); err != nil {
+	s.zone, err = Zone(zoneName)
+	if err != nil {
 		return s, err
 	}
 	s.text = "CRON_TZ=" + s.zone.String() + " " + strings.Join(words, " ")
@@ -58,7 +59,8 @@ func Parse(text, zoneName string) (s Schedule, err error) {
 		}
 		return s, nil
 	}
-	if s.fields, err = parseFields(words); err != nil {
+	s.fields, err = parseFields(words)
+	if err != nil {
 		return s, err
 	}
 	if s.fields.Next(time.Unix(0, 0).UTC()).IsZero() {

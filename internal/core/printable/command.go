@@ -10,7 +10,8 @@ func Command(words ...string) string {
 		plain := w != "" && !isExpanded && !strings.ContainsFunc(w, func(r rune) bool {
 			return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_./:=@,+%", r)
 		})
-		if out[i] = w; !plain {
+		out[i] = w
+		if !plain {
 			out[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
 		}
 	}

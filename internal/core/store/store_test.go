@@ -268,7 +268,8 @@ func TestHistories(t *testing.T) {
 				t.Fatal(err)
 			}
 			var events []model.Event
-			if follower, events, err = ApplyActions(follower, index, entry.GetAction()); err != nil {
+			follower, events, err = ApplyActions(follower, index, entry.GetAction())
+			if err != nil {
 				t.Fatalf("apply: %v", err)
 			}
 			if diff := cmp.Diff(tx.Events(), events, protocmp.Transform()); diff != "" {

@@ -33,7 +33,8 @@ func ParseRoleRules(texts []string) (RoleRules, error) {
 		if rule.field != "*" {
 			var ok bool
 			rule.field, rule.name, ok = strings.Cut(subject, "=")
-			if rule.field = strings.ToLower(rule.field); !ok || rule.name == "" || rule.field != "cn" && rule.field != "ou" {
+			rule.field = strings.ToLower(rule.field)
+			if !ok || rule.name == "" || rule.field != "cn" && rule.field != "ou" {
 				return RoleRules{}, badRule(text)
 			}
 		}

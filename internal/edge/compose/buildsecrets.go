@@ -23,7 +23,8 @@ func buildSecrets(p *types.Project, b *types.BuildConfig) (values map[string][]b
 			return nil, at + ": a build cannot read a secret of the swarm: give it the key file or environment"
 		case declared.File != "":
 			var err error
-			if value, err = os.ReadFile(declared.File); err != nil {
+			value, err = os.ReadFile(declared.File)
+			if err != nil {
 				return nil, fmt.Sprintf("%s.file: %v: add the file, or use the key environment with a variable of `skep env`", at, err)
 			}
 		case len(value) == 0 && !isSet:

@@ -549,7 +549,8 @@ func TestStackName(t *testing.T) {
 	if err != nil || s.Services[0].Spec.Name != "shop_web" {
 		t.Errorf("given name: %v, %v", s, err)
 	}
-	if _, err = Load(t.Context(), Options{Files: []string{file}, Name: "Not Good"}); err == nil {
+	_, err = Load(t.Context(), Options{Files: []string{file}, Name: "Not Good"})
+	if err == nil {
 		t.Error("a bad name was accepted")
 	}
 	if _, err := Load(t.Context(), Options{Files: []string{filepath.Join(dir, "none.yaml")}}); err == nil ||

@@ -94,7 +94,8 @@ func literal(name string, data []byte, found map[string]string, lookup func(stri
 			return fmt.Errorf("read env file: %s: line %d has no name of a variable before the =", name, number)
 		}
 		if !given {
-			if value, given = lookup(key); !given {
+			value, given = lookup(key)
+			if !given {
 				continue
 			}
 		}

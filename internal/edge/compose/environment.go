@@ -107,7 +107,8 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 		unmute()
 	}
 	for _, entry := range entries {
-		if one.secret = append(one.secret, entry.Name); entry.Target != "" { // the label overrides env files
+		one.secret = append(one.secret, entry.Name)
+		if entry.Target != "" { // the label overrides env files
 			delete(found, entry.Name)
 			delete(one.fileValues, entry.Name)
 		}

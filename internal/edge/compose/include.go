@@ -106,12 +106,14 @@ func (c *includes) entry(n *yaml.Node, dir string) (changed bool, err error) {
 	c.envFiles = append(c.envFiles, slices.DeleteFunc(slices.Clone(envs), func(path string) bool { return !isFile(path) })...)
 	before := slices.Concat(files, envs)
 	for i := range files {
-		if files[i], err = c.composeFile(files[i], root[0]); err != nil {
+		files[i], err = c.composeFile(files[i], root[0])
+		if err != nil {
 			return false, err
 		}
 	}
 	for i := range envs {
-		if envs[i], err = c.envFile(envs[i]); err != nil {
+		envs[i], err = c.envFile(envs[i])
+		if err != nil {
 			return false, err
 		}
 	}

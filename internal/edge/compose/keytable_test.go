@@ -236,7 +236,8 @@ func withDockerBefore(t *testing.T, list []use) map[string]string {
 		}
 		return now
 	}
-	if data, err = json.MarshalIndent(now, "", "  "); err == nil {
+	data, err = json.MarshalIndent(now, "", "  ")
+	if err == nil {
 		err = os.WriteFile(dockerFile, append(data, '\n'), 0o644)
 	}
 	if err != nil {
@@ -380,7 +381,8 @@ func keyTable(rows []row) string {
 			}
 		}
 		keys := strings.Join(names, ", ")
-		if place = strings.ReplaceAll(strings.TrimPrefix(place, "."), "*", "NAME"); place != "" {
+		place = strings.ReplaceAll(strings.TrimPrefix(place, "."), "*", "NAME")
+		if place != "" {
 			keys = "`" + place + "`: " + keys
 		}
 		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", keys, r.skep, r.docker, r.both)

@@ -118,12 +118,14 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 	// A file .env can refer to stored variables, so they are read first if the name of the stack does not depend on it.
 	isNamed := o.Stored != nil && o.Name != "" && o.Name == loader.NormalizeProjectName(o.Name)
 	if isNamed {
-		if s.stored, err = o.Stored(o.Name); err != nil {
+		s.stored, err = o.Stored(o.Name)
+		if err != nil {
 			return err
 		}
 	}
 	forget := s.heard.mute()
-	if s.location, err = locate(o, s.stored.Values); err != nil {
+	s.location, err = locate(o, s.stored.Values)
+	if err != nil {
 		return err
 	}
 	if err := s.readFiles(ctx); err != nil {
@@ -133,13 +135,15 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	if !isNamed {
-		if s.stored, err = s.readStored(o, s.dir, s.details.ConfigFiles); err != nil {
+		s.stored, err = s.readStored(o, s.dir, s.details.ConfigFiles)
+		if err != nil {
 			return err
 		}
 	}
 	if !isNamed && len(s.stored.Values) > 0 {
 		forget() // what was unset without them
-		if s.location, err = locate(o, s.stored.Values); err != nil {
+		s.location, err = locate(o, s.stored.Values)
+		if err != nil {
 			return err
 		}
 	}
@@ -147,7 +151,8 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 		text := keepHashes(f.Content)
 		s.gaps.look(s.heard, text, s.Environment)
 		s.texts = append(s.texts, string(text))
-		if s.details.ConfigFiles[i].Content, err = s.included.rewrite(text, s.dir); err != nil {
+		s.details.ConfigFiles[i].Content, err = s.included.rewrite(text, s.dir)
+		if err != nil {
 			return err
 		}
 	}
@@ -157,14 +162,17 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 
 // readFiles reads the compose files as UTF-8.
 func (s *source) readFiles(ctx context.Context) (err error) {
-	if s.dir, err = s.GetWorkingDir(); err != nil {
+	s.dir, err = s.GetWorkingDir()
+	if err != nil {
 		return err
 	}
-	if s.details, err = s.ReadConfigFiles(ctx, s.dir, s.ProjectOptions); err != nil {
+	s.details, err = s.ReadConfigFiles(ctx, s.dir, s.ProjectOptions)
+	if err != nil {
 		return err
 	}
 	for i, f := range s.details.ConfigFiles {
-		if s.details.ConfigFiles[i].Content, err = textfile.Decode(f.Filename, f.Content); err != nil {
+		s.details.ConfigFiles[i].Content, err = textfile.Decode(f.Filename, f.Content)
+		if err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,8 @@ func locate(o Options, stored map[string]string) (*location, error) {
 		return nil, err
 	}
 	l.ProjectOptions, l.first = options, maps.Clone(options.Environment)
-	if l.listed = len(o.Files) == 0 && l.first[consts.ComposeFilePath] != ""; l.listed {
+	l.listed = len(o.Files) == 0 && l.first[consts.ComposeFilePath] != ""
+	if l.listed {
 		if err := cli.WithConfigFileEnv(options); err != nil {
 			return nil, err
 		}

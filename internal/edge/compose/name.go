@@ -66,7 +66,8 @@ func (s *Stack) noteRenamed(p *types.Project) error {
 			if other, twice := taken[name]; twice && names[other] != names[key] {
 				return fmt.Errorf("%s.%s: it and %s would both be called %s, as names in a swarm have no dots: rename one", kind, key, other, name)
 			}
-			if taken[name] = key; name != names[key] {
+			taken[name] = key
+			if name != names[key] {
 				s.Notes = append(s.Notes, fmt.Sprintf("%s.%s: it is called %s, as names in a swarm have no dots", kind, key, name))
 			}
 		}

@@ -104,7 +104,8 @@ func bindPorts(labels map[string]string, addresses []string) {
 	var all []string
 	seen := map[string]bool{"": true}
 	for entry := range strings.SplitSeq(labels[netspec.PublishAddressLabel]+","+strings.Join(addresses, ","), ",") {
-		if entry = trimmed(entry); !seen[entry] {
+		entry = trimmed(entry)
+		if !seen[entry] {
 			all, seen[entry] = append(all, entry), true
 		}
 	}

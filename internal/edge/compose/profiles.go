@@ -18,7 +18,8 @@ func activeProfiles(o Options, values types.Mapping) []string {
 	}
 	var list []string
 	for name := range strings.SplitSeq(values[consts.ComposeProfiles], ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		name = strings.TrimSpace(name)
+		if name != "" {
 			list = append(list, name)
 		}
 	}
@@ -50,7 +51,8 @@ func enableServices(active, wanted []string, services any, needs dependencies) [
 	for key, service := range fieldsOf(services) {
 		for _, item := range itemsOf(fieldsOf(service)["profiles"]) {
 			profile := fmt.Sprint(item)
-			if listed[key] = append(listed[key], profile); !slices.Contains(wanted, key) {
+			listed[key] = append(listed[key], profile)
+			if !slices.Contains(wanted, key) {
 				unwanted[profile]++
 			}
 		}
@@ -67,7 +69,8 @@ func enableServices(active, wanted []string, services any, needs dependencies) [
 				}
 			}
 		}
-		if required = slices.DeleteFunc(required, isActive); len(required) == 0 {
+		required = slices.DeleteFunc(required, isActive)
+		if len(required) == 0 {
 			return active
 		}
 		best := slices.MinFunc(listed[slices.Min(required)], func(a, b string) int { return cmp.Compare(unwanted[a], unwanted[b]) })

@@ -73,7 +73,8 @@ func (s *Stack) moveSecretVariables(c *types.ServiceConfig) (refs []*swarm.Secre
 	}
 	deploy := *c.Deploy
 	c.Deploy, deploy.Labels = &deploy, maps.Clone(deploy.Labels)
-	if deploy.Labels[secretenv.Label] = secretenv.Format(entries); len(entries) == 0 {
+	deploy.Labels[secretenv.Label] = secretenv.Format(entries)
+	if len(entries) == 0 {
 		delete(deploy.Labels, secretenv.Label)
 	}
 	return refs, nil

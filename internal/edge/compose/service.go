@@ -296,7 +296,8 @@ func resourcesOf(at string, c types.ServiceConfig, d *types.DeployConfig) (*swar
 	if c.MemSwapLimit != 0 {
 		swap := int64(c.MemSwapLimit)
 		if swap > 0 {
-			if swap -= limits.MemoryBytes; limits.MemoryBytes == 0 || swap < 0 {
+			swap -= limits.MemoryBytes
+			if limits.MemoryBytes == 0 || swap < 0 {
 				return nil, fmt.Errorf("%s.memswap_limit: it limits memory and swap together, so it also needs a smaller memory limit", at)
 			}
 		}

@@ -292,7 +292,8 @@ func TestVariableUses(t *testing.T) {
 			for _, o := range use.Objects {
 				names = append(names, o.Name)
 			}
-			if got = append(got, strings.Join(names, " ")); use.Selects != "" {
+			got = append(got, strings.Join(names, " "))
+			if use.Selects != "" {
 				got[len(got)-1] = use.Selects
 			}
 		}
@@ -319,7 +320,8 @@ func TestVariableUsesByAuthor(t *testing.T) {
 		t.Error(diff)
 	}
 	stored.ForAdmin = false
-	if s, err = loadStored(t, Options{}, stored, files...); err != nil || len(s.VariableUses) > 0 {
+	s, err = loadStored(t, Options{}, stored, files...)
+	if err != nil || len(s.VariableUses) > 0 {
 		t.Errorf("an operator's deployment: %+v, %v", s, err)
 	}
 }

@@ -276,7 +276,8 @@ func (t *trace) collect(u usage, at place, node any, env types.Mapping) {
 func (t *trace) assignments(u usage, ofNames place, node any, env types.Mapping) map[string][]string {
 	found := map[string][]string{}
 	for name, value := range fieldsOf(node) {
-		if _, found[name] = t.substitute(value, env); value == nil {
+		_, found[name] = t.substitute(value, env)
+		if value == nil {
 			_, found[name] = t.lookup(name, env)
 		}
 	}
@@ -287,7 +288,8 @@ func (t *trace) assignments(u usage, ofNames place, node any, env types.Mapping)
 			u[ofNames] = append(u[ofNames], names...)
 		}
 		name, _, hasValue := strings.Cut(text, "=")
-		if found[name] = names; !hasValue {
+		found[name] = names
+		if !hasValue {
 			_, found[name] = t.lookup(name, env)
 		}
 	}
@@ -341,7 +343,8 @@ func (t *trace) substitute(node any, env types.Mapping) (text string, names []st
 	}
 	text, _ = template.Substitute(source, func(name string) (string, bool) { // the loader has reported errors
 		value, found := t.lookup(name, env)
-		if names = append(names, found...); value == nil {
+		names = append(names, found...)
+		if value == nil {
 			return "", false
 		}
 		return *value, true

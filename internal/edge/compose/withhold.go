@@ -27,7 +27,8 @@ func (e *environments) secrecies() map[string]secrecy {
 	found := map[string]secrecy{}
 	add := func(at place, value string) {
 		for _, name := range e.trace.uses[at] {
-			if found[name] = max(found[name], partOfSecret); e.stored.Values[name] == value {
+			found[name] = max(found[name], partOfSecret)
+			if e.stored.Values[name] == value {
 				found[name] = wholeSecret
 			}
 		}

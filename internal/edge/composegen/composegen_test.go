@@ -94,7 +94,8 @@ func TestRoundTrip(t *testing.T) {
 			wantSpecs(t, s.Services, unchanged)
 			for _, spec := range s.Services {
 				if p := spec.TaskTemplate.ContainerSpec.Privileges; p != nil && p.Seccomp != nil && p.Seccomp.Profile != nil {
-					if p.Seccomp = nil; *p == (swarm.Privileges{}) { // only Merge keeps a profile
+					p.Seccomp = nil
+					if *p == (swarm.Privileges{}) { // only Merge keeps a profile
 						spec.TaskTemplate.ContainerSpec.Privileges = nil
 					}
 				}

@@ -55,7 +55,8 @@ func (s Stack) Merge(base, edited *compose.Stack) error {
 func mergeSpec(base, edited, current swarm.ServiceSpec) (merged swarm.ServiceSpec, kept []string, err error) {
 	var trees [3]any
 	for i, spec := range []swarm.ServiceSpec{base, edited, current} {
-		if trees[i], err = treeOf(spec); err != nil {
+		trees[i], err = treeOf(spec)
+		if err != nil {
 			return merged, nil, err
 		}
 	}
@@ -64,7 +65,8 @@ func mergeSpec(base, edited, current swarm.ServiceSpec) (merged swarm.ServiceSpe
 		err = json.Unmarshal(data, &merged)
 	}
 	if p := merged.TaskTemplate.Placement; p != nil && base.TaskTemplate.ContainerSpec.Image != edited.TaskTemplate.ContainerSpec.Image {
-		if p.Platforms = nil; edited.TaskTemplate.Placement != nil { // the current ones are those of the old image
+		p.Platforms = nil
+		if edited.TaskTemplate.Placement != nil { // the current ones are those of the old image
 			p.Platforms = edited.TaskTemplate.Placement.Platforms
 		}
 	}

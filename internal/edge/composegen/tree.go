@@ -38,7 +38,8 @@ func mergeTrees(base, edited, current any) any {
 		to, _ := edited.(map[string]any)
 		out := maps.Clone(now)
 		for _, key := range slices.Concat(slices.Collect(maps.Keys(from)), slices.Collect(maps.Keys(to))) {
-			if out[key] = mergeTrees(from[key], to[key], now[key]); out[key] == nil {
+			out[key] = mergeTrees(from[key], to[key], now[key])
+			if out[key] == nil {
 				delete(out, key)
 			}
 		}

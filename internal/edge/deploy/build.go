@@ -158,7 +158,8 @@ func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image str
 	if filepath.IsAbs(b.Context) {
 		return p.buildDirectory(ctx, b, o, out)
 	}
-	if o.RemoteContext = b.Context; b.Inline != "" {
+	o.RemoteContext = b.Context
+	if b.Inline != "" {
 		return errors.New("dockerfile_inline needs a directory as context: clone the repository, or put the Dockerfile into it")
 	}
 	return p.runBuild(ctx, nil, o, out)

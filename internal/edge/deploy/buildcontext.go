@@ -55,7 +55,8 @@ func (p *Deployment) sendContext(ctx context.Context, b *compose.Build, o client
 		}
 		_ = packed.Close() // only read
 	}()
-	if o.Dockerfile = dockerfile; o.BuildID == "" {
+	o.Dockerfile = dockerfile
+	if o.BuildID == "" {
 		return p.runBuild(ctx, io.NopCloser(readahead.Filling(packed)), o, out)
 	}
 	reduced, to := io.Pipe()
@@ -81,7 +82,8 @@ func packContext(b *compose.Build) (packed io.ReadCloser, dockerfile string, err
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(dir, path)
 		}
-		if text, err = os.ReadFile(path); err != nil {
+		text, err = os.ReadFile(path)
+		if err != nil {
 			return nil, "", fmt.Errorf("read the Dockerfile: %w", err)
 		}
 		if filepath.IsLocal(b.Dockerfile) {

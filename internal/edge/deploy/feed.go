@@ -48,7 +48,8 @@ func (f *feed) next(ctx context.Context, watches []*watch) (readings []reading, 
 	if f.canStream && f.succeeded {
 		began := time.Now()
 		readings = f.receive(ctx, watches)
-		if slow = time.Since(began) >= slowPoll; slow { // only polls can tell an outage from many services on a distant leader
+		slow = time.Since(began) >= slowPoll
+		if slow { // only polls can tell an outage from many services on a distant leader
 			f.close()
 			f.canStream = false
 		} else if readings != nil {

@@ -87,7 +87,8 @@ func TestTasksThatHaveStayedUp(t *testing.T) {
 		"after an outage":   {stayedUp: true, outage: true},
 	} {
 		w := newWatch("web", verdict.Success)
-		if w.Changed = c.changed; c.outage {
+		w.Changed = c.changed
+		if c.outage {
 			w.Watch = verdict.AfterOutage(w.Watch)
 		}
 		err := w.observe(&skepv1.RolloutProgress{

@@ -114,7 +114,8 @@ func TestFollowerPrintsEachMessageOnce(t *testing.T) {
 			if steps[0][1] != "" {
 				resp.Progress = []string{steps[0][1]}
 			}
-			if steps = steps[1:]; len(steps) == 0 {
+			steps = steps[1:]
+			if len(steps) == 0 {
 				resp.Summary.State = deployments.Deployed
 			}
 			return resp, 0

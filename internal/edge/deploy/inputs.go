@@ -57,7 +57,8 @@ func (p *Deployment) checkInputs(ctx context.Context) (err error) {
 	if p.o.Adopt != nil && p.o.Adopt.IsFirst || p.o.KeepImages { // the latter deploys a file that describes the running services
 		return nil
 	}
-	if p.imported, err = p.importedProject(ctx); p.imported == nil {
+	p.imported, err = p.importedProject(ctx)
+	if p.imported == nil {
 		return err
 	}
 	c := inputComparison{had: p.imported, now: DescribeProject(p.stack), in: p.stack.Inputs, allServices: len(p.o.Only) == 0}

@@ -125,7 +125,8 @@ func hasActiveTask(ctx context.Context, d *client.Client, service swarm.Service)
 // checkPaths refuses a node that lacks a path which a service mounts.
 func checkPaths(ctx context.Context, d *client.Client, spec *api.ServiceSpec, node string) error {
 	paths, _ := importpin.Paths(spec.GetTask())
-	if paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(path, "{{") }); len(paths) == 0 {
+	paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(path, "{{") })
+	if len(paths) == 0 {
 		return nil
 	}
 	name := spec.GetAnnotations().GetName()

@@ -46,7 +46,8 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 			"absolute path", p.stack.Name)
 	}
 	if !chosen {
-		if chosen, err = p.copiedBeforeRemoval(ctx, &state, found); err != nil {
+		chosen, err = p.copiedBeforeRemoval(ctx, &state, found)
+		if err != nil {
 			return err
 		}
 	}
@@ -56,7 +57,8 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err := p.keepHostDirs(ctx, state.Services, found); err != nil {
 		return err
 	}
-	if found.creatable, err = p.creatableDirs(ctx, state.Services, found); err != nil {
+	found.creatable, err = p.creatableDirs(ctx, state.Services, found)
+	if err != nil {
 		return err
 	}
 	helped := slices.DeleteFunc(p.absentBinds(found), func(b compose.Bind) bool { return !convertible(b, state, found) })
@@ -80,7 +82,8 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 func (p *Deployment) keepHostDirs(ctx context.Context, deployed []swarm.Service, found hostPaths) error {
 	var binds []compose.Bind
 	for _, b := range p.stack.Binds {
-		if b.Create = false; !b.Relative {
+		b.Create = false
+		if !b.Relative {
 			binds = append(binds, b)
 		}
 	}

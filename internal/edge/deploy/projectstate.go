@@ -110,7 +110,8 @@ type objectKey struct{ kind, name string }
 
 // readVolumes adds the volumes and their records to state.
 func (p *Deployment) readVolumes(ctx context.Context, state *projectfiles.State) (err error) {
-	if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
+	state.Volumes, err = p.recordedVolumes(ctx)
+	if err != nil {
 		return err
 	}
 	records, _ := p.volumeList(ctx) // recordedVolumes has reported an error

@@ -32,7 +32,8 @@ func (p *Deployment) files(ctx context.Context) error {
 		if failed.Load() {
 			return
 		}
-		if stored[i] = write(); stored[i].err != nil {
+		stored[i] = write()
+		if stored[i].err != nil {
 			failed.Store(true)
 		}
 	})
@@ -123,8 +124,9 @@ func (p *Deployment) secret(ctx context.Context, s compose.Secret) storedFile {
 		return storedFile{id: have.Secret.ID}
 	}
 	// The content of a secret cannot be read back, so the swarm decides whether it is new.
-	if _, err = p.docker.SecretUpdate(ctx, have.Secret.ID,
-		client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec}); err != nil {
+	_, err = p.docker.SecretUpdate(ctx, have.Secret.ID,
+		client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec})
+	if err != nil {
 		return storedFile{err: notUpdated(err, "secret", s.Spec.Name)}
 	}
 	now, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
@@ -156,8 +158,9 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 	case c.External || p.keepsConfig(ctx, have.Config):
 		return storedFile{id: have.Config.ID}
 	}
-	if _, err = p.docker.ConfigUpdate(ctx, have.Config.ID,
-		client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec}); err != nil {
+	_, err = p.docker.ConfigUpdate(ctx, have.Config.ID,
+		client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec})
+	if err != nil {
 		return storedFile{err: notUpdated(err, "config", c.Spec.Name)}
 	}
 	now, err := p.docker.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})

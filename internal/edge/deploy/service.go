@@ -51,7 +51,8 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		one := &readyService{spec: s.Spec}
 		p.ready[s.Key] = one
 		var err error
-		if one.auth, err = p.credentials(s.Spec); err != nil {
+		one.auth, err = p.credentials(s.Spec)
+		if err != nil {
 			return err
 		}
 		have, err := p.existingService(ctx, s.Spec.Name)

@@ -42,7 +42,8 @@ func stoppedEvery(interval int) func(int, *skepv1.RolloutProgress) {
 func TestWaitEndsAfterFailedStarts(t *testing.T) {
 	exitsEvery := func(interval int) func(int, *skepv1.RolloutProgress) {
 		return func(second int, p *skepv1.RolloutProgress) {
-			if p.Running = 1; second%interval == 0 {
+			p.Running = 1
+			if second%interval == 0 {
 				p.Running, p.Restarted = 0, append(p.Restarted, &skepv1.TaskFailure{TaskId: fmt.Sprint(second), Text: "the advice"})
 			}
 		}

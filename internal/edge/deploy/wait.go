@@ -115,7 +115,8 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 		}
 		var lines []string
 		for i, w := range watches {
-			if w.deadline = model.Earlier(end, from.deadline); slow && ctx.Err() == nil {
+			w.deadline = model.Earlier(end, from.deadline)
+			if slow && ctx.Err() == nil {
 				w.Watch = verdict.AfterOutage(w.Watch)
 			}
 			switch err := w.evaluate(ctx, readings[i]); {

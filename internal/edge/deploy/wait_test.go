@@ -254,13 +254,15 @@ func TestLostDaemonIsTransient(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err = skepclient.New(d).Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"}); !Transient(err) {
+	_, err = skepclient.New(d).Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"})
+	if !Transient(err) {
 		t.Errorf("%v is not transient", err)
 	}
 	overSSH := skepclient.NewWithTransport("ssh://m1", roundTripper(func(*http.Request) (*http.Response, error) {
 		return nil, errors.New("ssh has exited")
 	}))
-	if _, err = overSSH.Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"}); !Transient(err) {
+	_, err = overSSH.Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"})
+	if !Transient(err) {
 		t.Errorf("%v is not transient", err)
 	}
 }

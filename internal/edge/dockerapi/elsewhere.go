@@ -183,7 +183,8 @@ type repeated struct {
 // Read implements [io.Reader].
 func (b *repeated) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.over = b.over || b.had.Len()+n > maxRepeated; !b.over {
+	b.over = b.over || b.had.Len()+n > maxRepeated
+	if !b.over {
 		b.had.Write(p[:n])
 	}
 	return n, err

@@ -68,10 +68,12 @@ func (a *API) subscribe(ctx context.Context, since time.Time) eventSources {
 // eventWindow reads since and until; absent means zero.
 func eventWindow(r *http.Request) (since, until time.Time, err error) {
 	q := r.URL.Query()
-	if since, err = httpapi.Time(q.Get("since")); err != nil {
+	since, err = httpapi.Time(q.Get("since"))
+	if err != nil {
 		return since, until, model.Errorf(model.Invalid, "invalid value for \"since\": %v", err)
 	}
-	if until, err = httpapi.Time(q.Get("until")); err != nil {
+	until, err = httpapi.Time(q.Get("until"))
+	if err != nil {
 		return since, until, model.Errorf(model.Invalid, "invalid value for \"until\": %v", err)
 	}
 	if since.IsZero() && q.Get("since") != "" { // 0 means the epoch: all known events

@@ -484,7 +484,8 @@ func (a *API) pruneNetworks(w http.ResponseWriter, r *http.Request) error {
 	var report network.PruneReport
 	ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 	defer cancel()
-	if report.NetworksDeleted, err = a.pruneLocal(ctx, kept); err != nil {
+	report.NetworksDeleted, err = a.pruneLocal(ctx, kept)
+	if err != nil {
 		return err
 	}
 	c, err := cluster.Control(a.manager)

@@ -26,7 +26,8 @@ func TestRemovedNetwork(t *testing.T) {
 		}, c.manager)
 		var ids []string
 		for _, n := range got {
-			if ids = append(ids, n.ID); n.Containers == nil {
+			ids = append(ids, n.ID)
+			if n.Containers == nil {
 				t.Errorf("%s has no containers", n.ID)
 			}
 		}

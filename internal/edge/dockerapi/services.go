@@ -49,7 +49,8 @@ func listServices(ctx context.Context, c api.ControlClient, w http.ResponseWrite
 	}
 	withStatus := false
 	if !httpapi.RequestVersion(r).Before(41) {
-		if withStatus, err = httpapi.StrictBool(r, "status"); err != nil {
+		withStatus, err = httpapi.StrictBool(r, "status")
+		if err != nil {
 			return err
 		}
 	}
@@ -186,7 +187,8 @@ func (a *API) updateService(ctx context.Context, c api.ControlClient, w http.Res
 	default:
 		return model.Errorf(model.Internal, "unrecognized rollback option %s", text)
 	}
-	if change.Old, err = cluster.FindService(ctx, c, r.PathValue("id"), false); err != nil {
+	change.Old, err = cluster.FindService(ctx, c, r.PathValue("id"), false)
+	if err != nil {
 		return err
 	}
 	_, warnings, err := a.WriteService(ctx, c, change)

@@ -73,7 +73,8 @@ func (a *API) WriteService(ctx context.Context, c api.ControlClient, change Serv
 func (a *API) completeSpec(ctx context.Context, c api.ControlClient, change ServiceChange) (err error) {
 	noteReferences(ctx, change.Spec)
 	for _, n := range change.Spec.GetTask().GetNetworks() {
-		if n.Target, err = a.networkID(ctx, c, n.GetTarget()); err != nil {
+		n.Target, err = a.networkID(ctx, c, n.GetTarget())
+		if err != nil {
 			return err
 		}
 	}

@@ -127,7 +127,8 @@ func updateSwarm(ctx context.Context, c api.ControlClient, w http.ResponseWriter
 		"rotateWorkerToken": &rotation.WorkerJoinToken, "rotateManagerToken": &rotation.ManagerJoinToken,
 		"rotateManagerUnlockKey": &rotation.ManagerUnlockKey,
 	} {
-		if *flag, err = httpapi.StrictBool(r, key); err != nil {
+		*flag, err = httpapi.StrictBool(r, key)
+		if err != nil {
 			return err
 		}
 	}

@@ -90,7 +90,8 @@ func checkout(c *object.Commit, dir string, allowed limits) (notes []string, _ e
 func (w *writer) tree(t *object.Tree, dir string) error {
 	for _, entry := range t.Entries {
 		name := path.Join(dir, entry.Name)
-		if w.left.files--; w.left.files < 0 {
+		w.left.files--
+		if w.left.files < 0 {
 			return errTooLarge
 		}
 		if !fs.ValidPath(entry.Name) || entry.Name == "." || strings.Contains(entry.Name, "/") || len(name) > maxPath {
@@ -121,7 +122,8 @@ func (w *writer) entry(parent *object.Tree, entry object.TreeEntry, name string)
 	}
 	file, err := parent.TreeEntryFile(&entry)
 	if err == nil {
-		if w.left.bytes -= file.Size; w.left.bytes < 0 {
+		w.left.bytes -= file.Size
+		if w.left.bytes < 0 {
 			return errTooLarge
 		}
 		err = w.file(file, entry.Hash, name)

@@ -101,7 +101,8 @@ func deployInChild(ctx context.Context, r deployRequest, log io.Writer) outcome 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(r)...)
-	if c.Dir = dir; r.summaryID == "" { // the log of a summary is closed to viewers, and that of the job is not
+	c.Dir = dir
+	if r.summaryID == "" { // the log of a summary is closed to viewers, and that of the job is not
 		c.Stderr = log
 	}
 	c.Env = []string{"HOME=" + gitsource.WorkDir, "SKEP_COMMIT=" + f.Commit.GetId()}
@@ -137,7 +138,8 @@ func runChild(c *exec.Cmd, submitted func([]warning.Warning)) outcome {
 		if results.Decode(&next) != nil {
 			break
 		}
-		if last, isFinal = next, !next.Submitted; next.Submitted && submitted != nil {
+		last, isFinal = next, !next.Submitted
+		if next.Submitted && submitted != nil {
 			submitted(next.WarningDetails)
 			submitted = nil
 		}

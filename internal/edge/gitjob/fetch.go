@@ -161,7 +161,8 @@ func unpack(server *remote, id string, commit *object.Commit, err error) fetched
 		return server.unreachable(err)
 	}
 	f := fetched{Commit: describe(commit)}
-	if f.Content, err = digest(commit, gitsource.Watched(server.source)); err == nil {
+	f.Content, err = digest(commit, gitsource.Watched(server.source))
+	if err == nil {
 		f.Notes, err = checkout(commit, checkoutDir, limits{gitsource.MaxFiles, gitsource.MaxBytes})
 	}
 	if err != nil {
@@ -195,7 +196,8 @@ func downloadByID(ctx context.Context, server *remote, id plumbing.Hash, dir str
 	}
 	storage, err := downloadHistory(ctx, server, source, 1, dir)
 	if err != nil && !errors.Is(err, errTooLarge) {
-		if err = os.RemoveAll(dir); err == nil {
+		err = os.RemoveAll(dir)
+		if err == nil {
 			storage, err = downloadHistory(ctx, server, branch.Name().String(), searchDepth, dir)
 		}
 	}
@@ -253,7 +255,8 @@ type limitedPack struct {
 
 // Write implements [io.Writer].
 func (p limitedPack) Write(data []byte) (int, error) {
-	if p.storage.received += len(data); p.storage.received > gitsource.MaxBytes {
+	p.storage.received += len(data)
+	if p.storage.received > gitsource.MaxBytes {
 		return 0, errTooLarge
 	}
 	return p.WriteCloser.Write(data)

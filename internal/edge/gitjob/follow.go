@@ -95,7 +95,8 @@ func Follow(ctx context.Context, stack string, log io.Writer) error {
 func (j *job) run(ctx context.Context) {
 	j.attempted, j.due = time.Now(), time.Now()
 	for programs := ""; j.receive(ctx) == nil; {
-		if programs = cmp.Or(programs, j.order.GetNodeVersion()); programs != j.order.GetNodeVersion() && j.active == nil {
+		programs = cmp.Or(programs, j.order.GetNodeVersion())
+		if programs != j.order.GetNodeVersion() && j.active == nil {
 			j.logf("restarting with the programs of Skep %s", j.order.GetNodeVersion())
 			return
 		}
@@ -151,7 +152,8 @@ func (j *job) adopt(order *skepv1.GitOrder) {
 		j.due = time.Now()
 	}
 	j.isWoken = !r.GetPaused() && (j.isWoken || r.GetWakes() != was.GetWakes())
-	if j.stored = cmp.Or(r.GetStatus(), new(skepv1.GitStatus)); j.active == nil {
+	j.stored = cmp.Or(r.GetStatus(), new(skepv1.GitStatus))
+	if j.active == nil {
 		j.status = proto.CloneOf(j.stored)
 	}
 	j.status.ChangedAt, j.status.DeployedMessage = j.stored.GetChangedAt(), j.stored.GetDeployedMessage() // the leader sets them

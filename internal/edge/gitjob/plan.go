@@ -19,7 +19,8 @@ func (j *job) plan(ctx context.Context) {
 	f := j.fetch(ctx, r, "")
 	j.noteReachability(f, true)
 	plan := &skepv1.GitPlan{Request: r.GetPlanRequest(), Commit: f.Commit, Error: f.Unreachable}
-	if j.status.Plan = plan; f.Commit == nil {
+	j.status.Plan = plan
+	if f.Commit == nil {
 		return
 	}
 	o := j.deploy(ctx, deployRequest{source: r.GetSource(), fetched: f, onlyPlans: true})

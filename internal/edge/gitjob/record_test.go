@@ -111,7 +111,8 @@ func TestApplyLeavesTheLastAttemptAlone(t *testing.T) {
 			t.Errorf("got %v", s)
 		}
 		w.after(time.Second, func() { w.record.Paused = true })
-		if s = w.after(time.Second, apply("lost")).want("b FAILED", 1); !strings.Contains(s.GetApply().GetError(), "`skep git sync") {
+		s = w.after(time.Second, apply("lost")).want("b FAILED", 1)
+		if !strings.Contains(s.GetApply().GetError(), "`skep git sync") {
 			t.Errorf("got %v", s)
 		}
 		w.wantSummaries("b failed, a preparing, lost refused")

@@ -240,7 +240,8 @@ func serverReason(err error) string {
 		}
 	}
 	body = strings.Join(strings.FieldsFunc(body, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
-	if body = strings.TrimSpace(body); strings.HasPrefix(body, "<") {
+	body = strings.TrimSpace(body)
+	if strings.HasPrefix(body, "<") {
 		return ""
 	}
 	return body

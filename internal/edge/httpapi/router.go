@@ -169,7 +169,8 @@ func (rt *Router) serve(
 	}
 	if rt.config.Gate != nil {
 		hasBody := r.ContentLength != 0
-		if r, leave, err = rt.config.Gate(r, &found.Route); err != nil {
+		r, leave, err = rt.config.Gate(r, &found.Route)
+		if err != nil {
 			if hasBody { // net/http waits for it, so a refused client could hold its connection
 				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(refusedBodyTimeout)) // a local call has no connection
 			}

@@ -82,7 +82,8 @@ func TestHijack(t *testing.T) {
 			}
 			head := ""
 			for line != "\r\n" {
-				if line, err = r.ReadString('\n'); err != nil {
+				line, err = r.ReadString('\n')
+				if err != nil {
 					t.Fatal(err)
 				}
 				head += line

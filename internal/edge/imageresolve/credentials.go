@@ -109,7 +109,8 @@ func (a *Resolver) mayReadImage(ctx context.Context, image string, login func() 
 	}
 	ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)
 	defer cancel()
-	if _, err = a.distribution(ask, image, login()); err == nil {
+	_, err = a.distribution(ask, image, login())
+	if err == nil {
 		return nil
 	}
 	if _, far := a.imageElsewhere(ctx, image); far == nil {

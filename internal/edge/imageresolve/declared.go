@@ -47,7 +47,8 @@ func (a *Resolver) declaredVolumes(ctx context.Context, container *api.Container
 	if here, _, err := a.localImage(ctx, image); err == nil {
 		return runtime.DeclaredVolumes(here), true
 	}
-	if paths, isKnown = a.declared.get(image); isKnown {
+	paths, isKnown = a.declared.get(image)
+	if isKnown {
 		return paths, true
 	}
 	ctx, cancel := context.WithTimeout(ctx, pulledImageTimeout)

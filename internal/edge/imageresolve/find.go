@@ -105,7 +105,8 @@ func (a *Resolver) findFarImage(ctx context.Context, ref string, auth *registry.
 	var answered *answer
 	select {
 	case got := <-answers:
-		if answered = &got; got.err == nil {
+		answered = &got
+		if got.err == nil {
 			return got.found, nil
 		}
 	case <-slow.C:

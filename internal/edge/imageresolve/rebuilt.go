@@ -51,7 +51,8 @@ func (a *Resolver) rebuilt(ctx context.Context, running, wanted string, login fu
 	}
 	var before *registry.DistributionInspect
 	if a.onNodesOnly(digest) {
-		if before, _, err = a.localImage(ctx, running); err != nil {
+		before, _, err = a.localImage(ctx, running)
+		if err != nil {
 			before, err = a.imageElsewhere(ctx, running)
 		}
 	} else {

@@ -110,7 +110,8 @@ func (a *Resolver) fetchServiceSignatures(ctx context.Context, spec *api.Service
 		if mounted == "" {
 			continue
 		}
-		if m.Source, err = a.fetchImageSignatures(ctx, service, mounted, a.loginFor(ctx, r, container, mounted)); err != nil {
+		m.Source, err = a.fetchImageSignatures(ctx, service, mounted, a.loginFor(ctx, r, container, mounted))
+		if err != nil {
 			return err
 		}
 	}
@@ -206,7 +207,8 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 		}
 		verdict.Digest = found.Descriptor.Digest.String()
 		image = withDigest(image, verdict.GetDigest())
-		if known, err = c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: verdict.GetDigest()}); err != nil {
+		known, err = c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: verdict.GetDigest()})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -16,7 +16,8 @@ func RevisionChanges(changes []*skepv1.SettingChange, message string) string {
 func revisionChanges(changes []*skepv1.SettingChange, message string) []string {
 	texts := make([]string, len(changes))
 	for i, c := range changes {
-		if texts[i] = ShortDigests(Change(c)); message != "" && isNewDigest(c) {
+		texts[i] = ShortDigests(Change(c))
+		if message != "" && isNewDigest(c) {
 			texts[i] = "new image"
 		}
 	}
@@ -48,7 +49,8 @@ func RevisionSteps(steps []*skepv1.PlannedStep, message string) string {
 	texts := make([]string, len(groups))
 	for i, g := range groups {
 		names := strings.Join(g.names, ", ")
-		if texts[i] = names + ": " + g.changes; g.changes == "" {
+		texts[i] = names + ": " + g.changes
+		if g.changes == "" {
 			texts[i] = g.action + " " + names
 		}
 	}

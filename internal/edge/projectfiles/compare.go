@@ -163,7 +163,8 @@ func (p *Plan) compareLegacy(top string) error {
 	}
 	p.warnOfSkipped(top, skipped)
 	volume := p.volumeOf(top)
-	if skipped = skipped[:min(len(skipped), maxSkipped)]; !slices.Equal(skipped, p.state.Records[volume].GetSkipped()) {
+	skipped = skipped[:min(len(skipped), maxSkipped)]
+	if !slices.Equal(skipped, p.state.Records[volume].GetSkipped()) {
 		p.records = append(p.records, &skepv1.ProjectVolume{Name: volume, Stack: p.stack.Name, Path: top, Legacy: true, Skipped: skipped})
 	}
 	return nil

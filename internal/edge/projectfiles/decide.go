@@ -126,7 +126,8 @@ func (p *Plan) checkLocal(s *source) error {
 		if slices.ContainsFunc(deployed, func(e entry) bool { return p.state.FormerVersions[e.deployed.id] }) {
 			return errors.New("it is missing, and its newest version in the swarm was rolled back: deploy once from a directory that has it")
 		}
-		if s.local = deployed; deployed.find(s.path) == nil {
+		s.local = deployed
+		if deployed.find(s.path) == nil {
 			s.local = append(tree{emptyDirectoryAt(s.path)}, deployed...)
 		}
 		p.warn(warning.Note, "%s is missing, and git ignores it, so it keeps the content that the swarm has", Shown(s.path))

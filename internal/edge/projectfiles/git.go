@@ -49,7 +49,8 @@ func ignorePatterns(dir, text string) (patterns []string) {
 		if !strings.Contains(pattern, "/") {
 			pattern = "**/" + pattern
 		}
-		if pattern = path.Join(dir, pattern); isDirectory {
+		pattern = path.Join(dir, pattern)
+		if isDirectory {
 			pattern += "/*"
 		}
 		if isException {

@@ -48,7 +48,8 @@ func (p *Plan) generate(s *source) (err error) {
 func (p *Plan) releasedFiles(s *source) (_ []object, err error) {
 	if !slices.ContainsFunc(s.local, func(e entry) bool { return e.deployed != nil }) {
 		hasOwnMount := func(name string) bool { return p.isNested(p.at(name)) && !s.provides(p.at(name)) }
-		if s.local, err = p.read(s, readOptions{keepLinks: s.kind == asScratch, skip: hasOwnMount}); err != nil {
+		s.local, err = p.read(s, readOptions{keepLinks: s.kind == asScratch, skip: hasOwnMount})
+		if err != nil {
 			return nil, err
 		}
 	}

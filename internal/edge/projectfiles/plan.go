@@ -37,7 +37,8 @@ func New(ctx context.Context, stack *compose.Stack, state State) (_ *Plan, err e
 	if len(p.sources) == 0 {
 		return p, nil
 	}
-	if p.project, err = openProject(ctx, stack.Dir, state.Checkout); err != nil {
+	p.project, err = openProject(ctx, stack.Dir, state.Checkout)
+	if err != nil {
 		return nil, fmt.Errorf("read the project's files: %w", err)
 	}
 	defer p.project.root.Close() //nolint:errcheck // only read from
@@ -84,7 +85,8 @@ func (p *Plan) Warnings() []warning.Warning { return p.warnings }
 
 func (p *Plan) warn(code warning.Code, format string, values ...any) {
 	w := warning.Warning{Code: code, Text: fmt.Sprintf(format, values...)}
-	if w.Text = w.String(); !slices.Contains(p.warnings, w) {
+	w.Text = w.String()
+	if !slices.Contains(p.warnings, w) {
 		p.warnings = append(p.warnings, w)
 	}
 }

@@ -52,7 +52,8 @@ func openProject(ctx context.Context, dir string, checkout Checkout) (*project, 
 	rel, err := filepath.Rel(top, dir)
 	p.dir = filepath.ToSlash(rel)
 	_, hasTrackedFiles := p.index[p.dir] // otherwise the repository is another project's, as in a home directory
-	if p.inGit = top != "" && err == nil && filepath.IsLocal(rel) && (p.index == nil || hasTrackedFiles); !p.inGit {
+	p.inGit = top != "" && err == nil && filepath.IsLocal(rel) && (p.index == nil || hasTrackedFiles)
+	if !p.inGit {
 		top, p.dir = dir, "."
 	}
 	p.root, err = os.OpenRoot(top)

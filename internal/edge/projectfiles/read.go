@@ -122,13 +122,15 @@ func staysWithin(link, target string) bool {
 }
 
 func (r *reader) addFile(f *os.File, e entry, info fs.FileInfo) (err error) {
-	if e.data, err = io.ReadAll(io.LimitReader(f, maxBytes+1)); err != nil {
+	e.data, err = io.ReadAll(io.LimitReader(f, maxBytes+1))
+	if err != nil {
 		return unreadable(err)
 	}
 	if bytes.HasPrefix(e.data, []byte("SQLite format 3\x00")) {
 		return database(e.path)
 	}
-	if r.size += int64(len(e.data)); r.size > maxBytes {
+	r.size += int64(len(e.data))
+	if r.size > maxBytes {
 		return errTooLarge
 	}
 	e.executable = info.Mode()&0o100 != 0 || !hasModes && bytes.HasPrefix(e.data, []byte("#!"))

@@ -39,7 +39,8 @@ func (a *addressPools) join(remote net.Addr) (_ []*anonymousPools, leave func())
 	return []*anonymousPools{share.pools}, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if share.conns--; share.conns == 0 {
+		share.conns--
+		if share.conns == 0 {
 			delete(a.shares, key)
 		}
 	}

@@ -202,7 +202,8 @@ func callLeader[Req, Resp any](
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
-	if resp, err = method(leader, ctx, req); err != nil {
+	resp, err = method(leader, ctx, req)
+	if err != nil {
 		return resp, wire.FromStatus(err)
 	}
 	return resp, nil

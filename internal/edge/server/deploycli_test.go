@@ -103,7 +103,8 @@ func TestClientFollowsOneStream(t *testing.T) {
 		"shop_db: 1/1 running (converged)\nshop_web: 2/2 running (converged)\n")
 	path := "/skep/v1/stacks/shop/summaries/" + c.summary().GetId()
 	isLog := func(request string) bool { return request == "POST "+path }
-	if requests = slices.DeleteFunc(requests, isLog); !slices.Equal(requests, []string{"GET " + path + "/watch"}) {
+	requests = slices.DeleteFunc(requests, isLog)
+	if !slices.Equal(requests, []string{"GET " + path + "/watch"}) {
 		t.Errorf("while it waits, the client requests %q", requests)
 	}
 	for _, request := range c.sinceSubmission() {
@@ -156,7 +157,8 @@ func TestDeploymentIsAuditedAsItsUser(t *testing.T) {
 		records := must[*skepclient.Changes](t)(s.skep.SearchChanges(t.Context(), skepclient.ChangesOptions{Text: text})).Records
 		isFound := false
 		for _, r := range records {
-			if isFound = isFound || r.Object == object; r.Who != "user anna" || r.Role != "operator" || r.From != "192.0.2.7:1" {
+			isFound = isFound || r.Object == object
+			if r.Who != "user anna" || r.Role != "operator" || r.From != "192.0.2.7:1" {
 				t.Errorf("%s: %+v", text, r)
 			}
 		}

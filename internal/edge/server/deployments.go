@@ -55,7 +55,8 @@ func (a *API) write(ctx context.Context, w *deployplan.Write) (warnings []string
 	}
 	change := dockerapi.ServiceChange{Old: w.Service, Version: w.Service.GetMeta().GetVersion(), Spec: w.Spec}
 	if w.RegistryAuth != "" {
-		if change.Images.Auth, err = authconfig.Decode(w.RegistryAuth); err != nil {
+		change.Images.Auth, err = authconfig.Decode(w.RegistryAuth)
+		if err != nil {
 			return nil, model.Wrap(model.Invalid, err, "read the registry credentials")
 		}
 	}

@@ -55,7 +55,8 @@ func (b *browsers) ownPage(req *skepv1.CertificateRequest) (page skepapi.LinkPag
 	isOtherHost := req.GetConnected() != "" && req.GetConnected() != usual
 	switch given := b.given.Load(); {
 	case given != nil:
-		if host, err = certifiedHost(given.Leaf, req); err != nil {
+		host, err = certifiedHost(given.Leaf, req)
+		if err != nil {
 			return page, err
 		}
 	case host == "" && isOtherHost && skepapi.MayLeadTo(req.GetConnected(), listen):

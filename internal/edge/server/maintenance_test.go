@@ -40,7 +40,8 @@ func TestOperatorsSwitchTheMaintenanceOfTheirStacks(t *testing.T) {
 	}
 	var events []string
 	for _, e := range timeline.List(s.d.state.View(), timeline.Query{Stack: "shop", Text: "maintenance"}) {
-		if events = append(events, e.GetType()); !strings.Contains(e.GetWho(), "anna") {
+		events = append(events, e.GetType())
+		if !strings.Contains(e.GetWho(), "anna") {
 			t.Errorf("the event lacks its author: %v", e)
 		}
 	}

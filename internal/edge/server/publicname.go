@@ -94,7 +94,8 @@ func (p *publicName) read(s *store.Snapshot) *knownName {
 	k := &knownName{host: c.Host, ordering: record.GetOrder() != nil, proxies: prefixes(settings.GetTrustedProxies())}
 	k.challenges = certs.HTTPResponses(s, []routes.ServedHost{c})
 	chain, key := record.GetCurrent().GetChain(), record.GetCurrent().GetKey()
-	if k.issued = len(chain) > 0; !k.issued {
+	k.issued = len(chain) > 0
+	if !k.issued {
 		if !k.ordering {
 			return k
 		}

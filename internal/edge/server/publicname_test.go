@@ -146,7 +146,8 @@ func testPublicName(t *testing.T) {
 	defer resp.Body.Close()
 	set("other.test", new(skepv1.HostCertificate))
 	changed := time.Now()
-	if _, _ = io.ReadAll(resp.Body); time.Since(changed) > 0 {
+	_, _ = io.ReadAll(resp.Body)
+	if time.Since(changed) > 0 {
 		t.Error("a connection has outlived its name")
 	}
 }

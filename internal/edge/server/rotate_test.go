@@ -141,7 +141,8 @@ func TestRotateClientSecret(t *testing.T) {
 		t.Errorf("got %v, want %v with the new secret", got, want)
 	}
 	s.want("", "sso add corp --replace --scope roles", "with a secret", noError)
-	if want.Scopes = []string{"roles"}; !proto.Equal(provider(), want) {
+	want.Scopes = []string{"roles"}
+	if !proto.Equal(provider(), want) {
 		t.Errorf("got %v, want %v", provider(), want)
 	}
 	s.want("", add+" --no-client-secret", noError)

@@ -85,7 +85,8 @@ func (u *userServer) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, 
 		return nil, err
 	}
 	next := &serverCert{root: k.root, hosts: hosts, until: now.Add(pki.ServerLife / 2)}
-	if next.tls, err = tls.X509KeyPair(certPEM, keyPEM); err != nil {
+	next.tls, err = tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
 		return nil, err
 	}
 	u.server.Store(next)

@@ -31,7 +31,8 @@ type userConn struct {
 // Close closes the connection.
 func (c *userConn) Close() error {
 	c.mu.Lock()
-	if c.closed = true; c.done != nil {
+	c.closed = true
+	if c.done != nil {
 		c.done()
 	}
 	c.mu.Unlock()

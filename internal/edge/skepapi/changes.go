@@ -199,7 +199,8 @@ func merge(logs [][]client.Change, n int) []client.Change {
 			}
 		}
 		out = append(out, left[first][0])
-		if left[first] = left[first][1:]; len(left[first]) == 0 {
+		left[first] = left[first][1:]
+		if len(left[first]) == 0 {
 			left = slices.Delete(left, first, first+1)
 		}
 	}

@@ -60,7 +60,8 @@ func eventQuery(r *http.Request) (timeline.Query, error) {
 	var numbers [3]uint64
 	for i, name := range []string{"before", "after", "limit"} {
 		var err error
-		if numbers[i], err = strconv.ParseUint(cmp.Or(values.Get(name), "0"), 10, 64); err != nil {
+		numbers[i], err = strconv.ParseUint(cmp.Or(values.Get(name), "0"), 10, 64)
+		if err != nil {
 			return q, model.Invalidf("%s %q must be a number that is not negative", name, values.Get(name))
 		}
 	}

@@ -150,7 +150,8 @@ func (a *API) rollBackService(
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number, "version": &req.ServiceVersion}); err != nil {
 		return nil, err
 	}
-	if req.Options, err = rollbackOptions(r); err != nil {
+	req.Options, err = rollbackOptions(r)
+	if err != nil {
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
@@ -231,7 +232,8 @@ func planRefusal(plan *skepv1.StackPlan) error {
 func readNumbers(r *http.Request, values map[string]*uint64) (err error) {
 	for name, value := range values {
 		if text := r.URL.Query().Get(name); text != "" {
-			if *value, err = strconv.ParseUint(text, 10, 64); err != nil {
+			*value, err = strconv.ParseUint(text, 10, 64)
+			if err != nil {
 				return model.Errorf(model.Invalid, "%s must be a number, not %q", name, text)
 			}
 		}

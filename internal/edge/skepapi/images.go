@@ -104,7 +104,8 @@ func (a *API) checkImage(r *http.Request, _ *noBody) (*skepv1.ImageVerdict, erro
 		service = stack + "_*"
 	}
 	if view := authz.ViewOf(r.Context()); view != nil {
-		if service = cmp.Or(service, view.Scope.Stacks()[0]+"_*"); !view.Scope.Holds(service) {
+		service = cmp.Or(service, view.Scope.Stacks()[0]+"_*")
+		if !view.Scope.Holds(service) {
 			return nil, model.NotFoundError("stack", r.URL.Query().Get("stack"))
 		}
 	}

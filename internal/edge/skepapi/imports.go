@@ -52,7 +52,8 @@ func (a *API) importEndpoints() []Endpoint {
 func (a *API) importVolumeArchive(w http.ResponseWriter, r *http.Request) (err error) {
 	req := client.VolumeArchive{Volume: r.URL.Query().Get("volume"), Labels: map[string]string{}}
 	authz.SetObject(r.Context(), req.Volume)
-	if req.Replace, err = httpapi.StrictBool(r, "replace"); err != nil {
+	req.Replace, err = httpapi.StrictBool(r, "replace")
+	if err != nil {
 		return err
 	}
 	if req.Replace {

@@ -89,7 +89,8 @@ func (a *API) planRequest(
 	specs := make([]*api.ServiceSpec, len(body.Services))
 	for i, s := range body.Services {
 		var err error
-		if specs[i], err = convert.StoreServiceSpec(s, nil); err != nil {
+		specs[i], err = convert.StoreServiceSpec(s, nil)
+		if err != nil {
 			return nil, err
 		}
 	}

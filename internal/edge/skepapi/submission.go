@@ -41,13 +41,15 @@ func (a *API) startDeployment(
 		},
 	}
 	names, err := checkDeployment(req.GetStack(), body)
-	if err = cmp.Or(err, deployments.CheckMessage(body.Message)); err != nil {
+	err = cmp.Or(err, deployments.CheckMessage(body.Message))
+	if err != nil {
 		return nil, err
 	}
 	authz.SetChange(ctx, "services: "+strings.Join(names, ", "))
 	specs := make([]*api.ServiceSpec, len(names))
 	for i, s := range body.Services {
-		if specs[i], err = convert.StoreServiceSpec(s.Spec, nil); err != nil {
+		specs[i], err = convert.StoreServiceSpec(s.Spec, nil)
+		if err != nil {
 			return nil, err
 		}
 		req.Definitions = append(req.Definitions, definitionOf(body, s))
@@ -133,7 +135,8 @@ func (a *API) completeDefinition(
 		definition.Replaces = deployments.SpecDigest(old)
 	}
 	if container := spec.GetTask().GetContainer(); container != nil {
-		if warnings, err = a.prepareImages(ctx, definition, old.GetSpec(), spec); err != nil {
+		warnings, err = a.prepareImages(ctx, definition, old.GetSpec(), spec)
+		if err != nil {
 			return nil, err
 		}
 		container.PullOptions, spec.Task.ForceUpdate = nil, 0
@@ -152,7 +155,8 @@ func (a *API) prepareImages(
 	container.PullOptions = old.GetTask().GetContainer().GetPullOptions()
 	var request imageresolve.Request
 	if login := definition.GetRegistryAuth(); login != "" {
-		if request.Auth, err = authconfig.Decode(login); err != nil {
+		request.Auth, err = authconfig.Decode(login)
+		if err != nil {
 			return nil, model.Wrap(model.Invalid, err, "read RegistryAuth of service "+definition.GetName())
 		}
 		container.PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: login}

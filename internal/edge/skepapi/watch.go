@@ -48,7 +48,8 @@ func (a *API) watchRollouts(w http.ResponseWriter, r *http.Request) error {
 	ctx, sent := r.Context(), make([]*skepv1.RolloutProgress, len(requests))
 	return httpapi.Download(w, "application/x-ndjson", func(out io.Writer) (err error) {
 		for version := ""; ; {
-			if version, err = a.awaitVersion(ctx, ids, version, watchInterval); err != nil {
+			version, err = a.awaitVersion(ctx, ids, version, watchInterval)
+			if err != nil {
 				return err
 			}
 			if ctx.Err() != nil {

@@ -60,10 +60,12 @@ func newRequest(r *http.Request) (request, error) {
 		}
 	}
 	var err error
-	if q.Since, err = Moment(v, "since"); err != nil {
+	q.Since, err = Moment(v, "since")
+	if err != nil {
 		return out, err
 	}
-	if q.Until, err = Moment(v, "until"); err != nil {
+	q.Until, err = Moment(v, "until")
+	if err != nil {
 		return out, err
 	}
 	q.Archived = q.GetSince() != nil || q.GetUntil() != nil || q.GetPattern() != nil
@@ -77,7 +79,8 @@ func newRequest(r *http.Request) (request, error) {
 		if text == "" || text == "all" {
 			continue
 		}
-		if *n.to, err = strconv.Atoi(text); err != nil || *n.to < 0 || *n.to > n.most {
+		*n.to, err = strconv.Atoi(text)
+		if err != nil || *n.to < 0 || *n.to > n.most {
 			return out, model.Errorf(model.Invalid, "%s %q is not a number from 0 to %d", n.name, text, n.most)
 		}
 	}
@@ -312,7 +315,8 @@ func (n *names) of(l *skepv1.LogLine) taskName {
 	}
 	short := l.GetTaskId()[:min(12, len(l.GetTaskId()))]
 	name := taskName{service: cmp.Or(l.GetServiceName(), l.GetServiceId()), node: n.node(l.GetNodeId())}
-	if name.task = name.service + "." + short; l.GetSlot() != 0 {
+	name.task = name.service + "." + short
+	if l.GetSlot() != 0 {
 		name.task = fmt.Sprintf("%s.%d", name.service, l.GetSlot())
 	}
 	if cursor, err := n.reader.manager.Follow(); err == nil {
@@ -338,7 +342,8 @@ func (n *names) line(l *skepv1.LogLine) client.LogLine {
 		out.Stream = "stderr"
 	}
 	data := bytes.TrimSuffix(l.GetData(), []byte("\n"))
-	if out.Line = string(data); !utf8.Valid(data) {
+	out.Line = string(data)
+	if !utf8.Valid(data) {
 		out.Line, out.Bytes = strings.ToValidUTF8(out.Line, "\uFFFD"), data
 	}
 	return out

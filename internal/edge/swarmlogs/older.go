@@ -37,7 +37,8 @@ func (n *nodeLog) older(ctx context.Context, seen *store.Snapshot) error {
 	asked := map[string]bool{}
 	for first := true; ; first = false {
 		if !first {
-			if seen, err = scope.View(ctx, cursor.Snapshot()); err != nil {
+			seen, err = scope.View(ctx, cursor.Snapshot())
+			if err != nil {
 				return err
 			}
 		}
@@ -79,7 +80,8 @@ type olderLog struct {
 
 func (o *olderLog) read(ctx context.Context, send logflow.SendFunc) error {
 	var err error
-	if o.find, err = logs.NewFinder(o.query.GetPattern()); err != nil {
+	o.find, err = logs.NewFinder(o.query.GetPattern())
+	if err != nil {
 		return err
 	}
 	if tail := o.query.Tail; tail != nil && !o.all && (o.find != nil || o.query.GetUntil() != nil) {

@@ -228,7 +228,8 @@ func (r *reading) queryFor(nodeID string, seen *store.Snapshot) *skepv1.LogQuery
 		if id != nodeID {
 			continue
 		}
-		if q.All = !scoped; scoped {
+		q.All = !scoped
+		if scoped {
 			for s := range seen.Services() {
 				q.ServiceIds = append(q.ServiceIds, s.GetId())
 			}

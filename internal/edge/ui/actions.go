@@ -231,7 +231,8 @@ func (v *view) button(name string, about ...string) span {
 
 // as gives a button another label. A place distinguishes it from the same button elsewhere on the page.
 func (s span) as(label, place string) span {
-	if s.Button.Label = label; place != "" {
+	s.Button.Label = label
+	if place != "" {
 		s.Button.ID += "-" + place
 	}
 	return s

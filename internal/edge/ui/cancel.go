@@ -83,7 +83,8 @@ func planCancelDeployment(ctx context.Context, c *caller, form url.Values) (*pla
 	stopJob := func(context.Context) (string, error) { return "", nil }
 	if job := deployments.RunningJob(s, stack); job != "" {
 		stop := field{Name: stopField, Label: "Also stop " + job + ", which is running", Type: "checkbox", Value: form.Get(stopField)}
-		if p.Fields = []field{stop}; stop.checked() {
+		p.Fields = []field{stop}
+		if stop.checked() {
 			stopJob = c.stopJob(s, p, job)
 		} else {
 			p.Lines = append(p.Lines, planfmt.Line{Text: job + " keeps running, and new commits wait for it"})

@@ -49,7 +49,8 @@ func planEnvironment(ctx context.Context, c *caller, form url.Values) (*plan, er
 		return p, err
 	}
 	var flags []string
-	if container.Env, flags = editVariables(container.Env, base, edited); len(flags) == 0 {
+	container.Env, flags = editVariables(container.Env, base, edited)
+	if len(flags) == 0 {
 		return p, nil
 	}
 	p.Command = "docker service update " + strings.Join(flags, " ") + " " + s.Spec.Name
@@ -102,7 +103,8 @@ func formatVariables(variables []string) string {
 // parseVariables reads one variable per line. A value is literal, unless it begins with a double quote.
 func parseVariables(text string) (variables []string, err error) {
 	for i, line := range strings.Split(text, "\n") {
-		if line = strings.TrimLeft(line, " \t"); line == "" {
+		line = strings.TrimLeft(line, " \t")
+		if line == "" {
 			continue
 		}
 		name, value, _ := strings.Cut(line, "=")
@@ -110,7 +112,8 @@ func parseVariables(text string) (variables []string, err error) {
 			return nil, model.Invalidf("line %d is not of the form NAME=VALUE", i+1)
 		}
 		if strings.HasPrefix(value, `"`) {
-			if value, err = strconv.Unquote(strings.TrimSpace(value)); err != nil {
+			value, err = strconv.Unquote(strings.TrimSpace(value))
+			if err != nil {
 				return nil, model.Invalidf(`line %d: end the value with a quote, and write \" and \\ for quotes and backslashes in it`, i+1)
 			}
 			line = name + "=" + value

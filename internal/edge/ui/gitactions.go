@@ -223,7 +223,8 @@ func (c *caller) guardBranch(ctx context.Context, p *plan, stack string, form ur
 		p.Notes = append(p.Notes, cell{text(warning)})
 		return nil
 	}
-	if p.Warning = strings.TrimSpace(warning + " " + p.Warning); !info.GetProtect() {
+	p.Warning = strings.TrimSpace(warning + " " + p.Warning)
+	if !info.GetProtect() {
 		p.Warning += " " + gitsource.ProtectAdvice(stack) + "."
 		return nil
 	}

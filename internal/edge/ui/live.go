@@ -88,7 +88,8 @@ func (st *stream) updateSection(s section, written bool) error {
 		if err != nil {
 			return err
 		}
-		if written = true; !slices.Contains(st.had, st.sum(s.ID, html)) {
+		written = true
+		if !slices.Contains(st.had, st.sum(s.ID, html)) {
 			if err := st.emit("block", message{ID: s.ID, HTML: string(html), Moves: true}); err != nil {
 				return err
 			}
@@ -112,7 +113,8 @@ func (st *stream) block(b block, written bool) error {
 	if b.Quick != nil {
 		now.sum, now.quick = maphash.String(st.seed, b.Quick.Rest), quick{Marks: b.Quick.Marks, Tally: b.Quick.Tally}
 	} else {
-		if html, err = st.render(b.Template, b.Data); err != nil {
+		html, err = st.render(b.Template, b.Data)
+		if err != nil {
 			return err
 		}
 		now.sum = maphash.Bytes(st.seed, html)
@@ -125,7 +127,8 @@ func (st *stream) block(b block, written bool) error {
 		st.quick = append(st.quick, message{ID: b.ID, Marks: b.Quick.Marks, Tally: b.Quick.Tally})
 		return nil
 	case b.Quick != nil:
-		if html, err = st.render(b.Template, b.Data); err != nil {
+		html, err = st.render(b.Template, b.Data)
+		if err != nil {
 			return err
 		}
 	}

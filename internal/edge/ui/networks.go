@@ -87,7 +87,8 @@ func (v *view) probeBadge(n *api.Network, driver string, nodes []string, probes 
 	failed, state := 0, Warning
 	for _, p := range probes {
 		if slices.Contains(p.GetNetworkIds(), n.GetId()) {
-			if failed++; p.GetLargest() == 0 {
+			failed++
+			if p.GetLargest() == 0 {
 				state = Down
 			}
 		}

@@ -61,7 +61,8 @@ func (s situation) nextStep() (step span, exists bool) {
 	if isOpen && (s.newest.GetRollback() != nil || len(s.newest.GetRolledBack()) > 0) { // its problems are about to end
 		return span{}, false
 	}
-	if step, exists = s.advisedReturn(); exists || isOpen {
+	step, exists = s.advisedReturn()
+	if exists || isOpen {
 		return step, exists
 	}
 	failed := gitsource.FailedVariablesOf(s.s, s.stack)
@@ -167,7 +168,8 @@ func (s situation) abandonedJob() string {
 
 // stackStep returns the main button of the stack's page, unless that is its usual one.
 func (s situation) stackStep() (step span, exists bool) {
-	if step, exists = s.nextStep(); exists || len(s.problems) == 0 {
+	step, exists = s.nextStep()
+	if exists || len(s.problems) == 0 {
 		return step, exists
 	}
 	if s.newest != nil && s.newest.GetState() != deployments.Deployed {

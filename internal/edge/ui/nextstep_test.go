@@ -159,7 +159,8 @@ func TestFailedVariables(t *testing.T) {
 	}
 	set := func(name, value string) { change(&skepv1.SetVariablesRequest{Set: map[string]string{name: value}}) }
 	apply := func(state deployments.State) {
-		if now = now.Add(time.Minute); state == deployments.Deployed {
+		now = now.Add(time.Minute)
+		if state == deployments.Deployed {
 			worked = now
 		}
 		d := &skepv1.DeploymentSummary{

@@ -230,7 +230,8 @@ func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
 			continue
 		}
 		key, value, _ := strings.Cut(line, "=")
-		if key = strings.TrimSpace(key); key == "" || strings.ContainsAny(key, " \t") {
+		key = strings.TrimSpace(key)
+		if key == "" || strings.ContainsAny(key, " \t") {
 			return "", model.Errorf(model.Invalid, "%q is not of the form KEY=VALUE", line)
 		}
 		if _, twice := spec.Labels[key]; twice {

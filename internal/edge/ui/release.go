@@ -90,7 +90,8 @@ func (v *view) updateNotice(s *api.Service) []notice {
 func (v *view) canaries(s *api.Service) (running, all int) {
 	for t := range v.s.TasksByService(s.GetId()) {
 		if workload.IsCanary(t) && wanted(t) {
-			if all++; taskState(t, v.s.Node(t.GetNodeId())) == OK {
+			all++
+			if taskState(t, v.s.Node(t.GetNodeId())) == OK {
 				running++
 			}
 		}

@@ -141,7 +141,8 @@ func (v *view) revisionsCard(s *api.Service) section {
 		tags, changes, action := []string{}, cell{dim("Oldest retained revision")}, cell{}
 		switch {
 		case i+1 < len(list):
-			if changes = v.diff(list[i+1].Spec, r.Spec, message); len(changes) > maxChanges {
+			changes = v.diff(list[i+1].Spec, r.Spec, message)
+			if len(changes) > maxChanges {
 				all := address("compare", "name", name, "from", strconv.FormatUint(list[i+1].Number, 10), "to", n)
 				changes = append(changes[:maxChanges:maxChanges], line(link(countMore(len(changes)-maxChanges), all)))
 			}

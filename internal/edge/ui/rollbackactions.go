@@ -27,7 +27,8 @@ func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOp
 		Name: secretsField, Label: "Also restore the values of secrets (--secrets)", Type: "checkbox", Value: form.Get(secretsField),
 	}
 	jobs := field{Name: jobsField, Label: "Also run the earlier jobs and migrations (--jobs)", Type: "checkbox", Value: form.Get(jobsField)}
-	if p.Fields = []field{secrets}; isStack {
+	p.Fields = []field{secrets}
+	if isStack {
 		p.Fields = append(p.Fields, jobs)
 	}
 	isWithoutRevision := cmp.Or(form.Get("revision"), "0") == "0"
@@ -39,7 +40,8 @@ func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOp
 
 // nameTarget says where a rollback leads.
 func (p *plan) nameTarget(name string, number uint64, options *skepv1.RollbackOptions, details *skepv1.RollbackDetails) {
-	if p.Command = (rollback.Advice{Name: name, Revision: number, Secrets: options.GetSecrets()}).Command(); options.GetJobs() {
+	p.Command = (rollback.Advice{Name: name, Revision: number, Secrets: options.GetSecrets()}).Command()
+	if options.GetJobs() {
 		p.Command += " --jobs"
 	}
 	if details.GetMessage() != "" {
@@ -100,7 +102,8 @@ func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		return nil, err
 	}
 	req := &skepv1.ReturnToRequest{ServiceId: s.ID, DryRun: true, Options: p.rollbackOptions(form, false)}
-	if req.Number, err = revisionOf(form); err != nil {
+	req.Number, err = revisionOf(form)
+	if err != nil {
 		return p, err
 	}
 	answer, err := c.skep.RollBackService(ctx, req)

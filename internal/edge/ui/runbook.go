@@ -58,7 +58,8 @@ func (p *plan) offerSkipBackup(form url.Values) bool {
 		Name: skipBackupField, Label: "Skip the backup before a migration, which you need if the migration damages data", Type: "checkbox",
 		Value: form.Get(skipBackupField),
 	}
-	if p.Choices = append(p.Choices, skip); skip.checked() && p.Command != "" {
+	p.Choices = append(p.Choices, skip)
+	if skip.checked() && p.Command != "" {
 		p.Command += " " + skipBackupFlag
 	}
 	return skip.checked()

@@ -99,7 +99,8 @@ func (u *UI) page(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		status = httpapi.StatusOf(err)
-		if html, err = u.render("sorry", capitalized(err.Error())); err != nil {
+		html, err = u.render("sorry", capitalized(err.Error()))
+		if err != nil {
 			return err
 		}
 	}

@@ -266,7 +266,8 @@ func (c *caller) planApplying(ctx context.Context, p *plan, stack string, onlySa
 			planfmt.Line{Text: "with Save and apply, deploy the running commit again", More: []string{commit}},
 			planfmt.Line{Text: "with Save, the next commit applies the changes"})
 	}
-	if p.Command = strings.TrimSpace(p.Command + "\nskep env apply " + stack); !onlySave {
+	p.Command = strings.TrimSpace(p.Command + "\nskep env apply " + stack)
+	if !onlySave {
 		p.Apply = c.applyVariables(p, stack, save)
 	}
 	return nil

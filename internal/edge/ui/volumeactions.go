@@ -57,7 +57,8 @@ func (p *plan) showTransfer(t *skepv1.VolumeTransfer, more ...string) {
 	for _, slot := range t.GetSlots() {
 		slots = append(slots, volumes.SlotName(slot))
 	}
-	if more = append(more, planfmt.RestoredPlaces(t)...); len(slots) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
+	more = append(more, planfmt.RestoredPlaces(t)...)
+	if len(slots) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
 		more = append(more, "tasks that stop for the switch: "+phrase.Few(slots), "the old copy is kept for a day")
 	}
 	p.Lines = []planfmt.Line{{Text: "start the " + transfers.Title(t), More: more}}

@@ -139,7 +139,8 @@ func addressOfName(links []Link, found []netip.Addr) (netip.Addr, error) {
 		return n
 	}
 	for _, a := range found {
-		if a = a.Unmap(); a.IsGlobalUnicast() && (!best.IsValid() || rank(a) > rank(best)) {
+		a = a.Unmap()
+		if a.IsGlobalUnicast() && (!best.IsValid() || rank(a) > rank(best)) {
 			best = a
 		}
 	}

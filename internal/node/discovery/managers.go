@@ -251,7 +251,8 @@ func (m *Managers) Pick(exclude ...string) (Manager, bool) {
 	}
 	at := rand.Float64() * total
 	for _, k := range list {
-		if at -= chance(m.weights[k]); at <= 0 {
+		at -= chance(m.weights[k])
+		if at <= 0 {
 			return k, true
 		}
 	}

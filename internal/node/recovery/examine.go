@@ -27,7 +27,8 @@ func Examine(dataRoot, unlockKey string) (diagnosis.Facts, error) {
 	var kek []byte
 	if unlockKey != "" {
 		var err error
-		if kek, err = pki.ParseUnlockKey(unlockKey); err != nil {
+		kek, err = pki.ParseUnlockKey(unlockKey)
+		if err != nil {
 			return f, err
 		}
 	}

@@ -46,7 +46,8 @@ func (t *Target) Plan(
 		return nil, err
 	}
 	last := slices.MaxFunc(saved.Writes, func(a, b *skepv1.BackupWriter) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
-	if r.Images, err = t.images(ctx, s, saved); err != nil {
+	r.Images, err = t.images(ctx, s, saved)
+	if err != nil {
 		return nil, err
 	}
 	r.Steps = recoveryplan.Steps(s, r)

@@ -122,7 +122,8 @@ func (t *Target) NewestState(ctx context.Context) (saved *Saved, err error) {
 		}
 		var warnings []string
 		for _, snapshot := range slices.Backward(own) {
-			if saved, err = t.read(ctx, repo, snapshot); !errors.Is(err, errDamaged) {
+			saved, err = t.read(ctx, repo, snapshot)
+			if !errors.Is(err, errDamaged) {
 				break
 			}
 			warnings = append(warnings, err.Error())

@@ -134,7 +134,8 @@ func (f *follower) sendLine(ctx context.Context, text []byte) error {
 	if err := f.send(ctx, r.Time, record); err != nil {
 		return err
 	}
-	if f.sent = r.Seq; time.Since(f.savedAt) >= syncEvery {
+	f.sent = r.Seq
+	if time.Since(f.savedAt) >= syncEvery {
 		f.save()
 	}
 	return nil

@@ -36,7 +36,8 @@ func TestForward(t *testing.T) {
 				if err := json.Unmarshal(text, &r); err != nil || r.Seq != next {
 					t.Errorf("got %s, %v, want record %d", text, err, next)
 				}
-				if next++; next > upTo {
+				next++
+				if next > upTo {
 					close(reached)
 				}
 				return nil

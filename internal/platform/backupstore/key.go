@@ -63,7 +63,8 @@ func (s Store) Protect(was, now string) error {
 		return nil
 	}
 	if err != nil {
-		if key, _, err = openKey(data, was); err != nil {
+		key, _, err = openKey(data, was)
+		if err != nil {
 			return err
 		}
 	}
@@ -156,13 +157,16 @@ func Open(data []byte, passphrase string) ([]byte, error) {
 }
 
 func openKey(data []byte, passphrase string) (key *age.X25519Identity, sealed bool, err error) {
-	if sealed = Sealed(data); sealed {
-		if data, err = Open(data, passphrase); err != nil {
+	sealed = Sealed(data)
+	if sealed {
+		data, err = Open(data, passphrase)
+		if err != nil {
 			return nil, sealed, err
 		}
 	}
 	for line := range strings.Lines(string(data)) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			key, err = age.ParseX25519Identity(line)
 			return key, sealed, err
 		}

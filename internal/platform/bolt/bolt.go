@@ -58,7 +58,8 @@ func Open(path string) (db *bbolt.DB, damage *DamageError, err error) {
 		}
 	}
 	damage = &DamageError{Path: path, Cause: cause}
-	if damage.Aside, err = SetAside(path); err != nil {
+	damage.Aside, err = SetAside(path)
+	if err != nil {
 		return nil, nil, errors.Join(cause, err)
 	}
 	db, err = open(path)

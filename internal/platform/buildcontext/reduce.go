@@ -59,7 +59,8 @@ func reduceFile(out *tar.Writer, h *tar.Header, content io.Reader, isCached map[
 	spool, spooled := io.Writer(buffer), io.Reader(buffer)
 	if h.Size > maxBuffered {
 		var f *os.File
-		if f, err = os.CreateTemp("", "skep-context-"); err != nil {
+		f, err = os.CreateTemp("", "skep-context-")
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
@@ -89,7 +90,8 @@ func rewrite(to io.Writer, archive io.Reader, file func(out *tar.Writer, h *tar.
 		if err != nil {
 			return err
 		}
-		if h.Format = tar.FormatPAX; h.Typeflag == tar.TypeReg {
+		h.Format = tar.FormatPAX
+		if h.Typeflag == tar.TypeReg {
 			err = file(out, h, in)
 		} else {
 			err = writeFile(out, h, in)

@@ -25,7 +25,8 @@ func NewMasker(out io.Writer, values Values, also func(lines string) string) *Ma
 	var lines, pairs []string
 	for _, value := range values {
 		for line := range strings.Lines(string(value)) {
-			if line = strings.TrimSpace(line); len(line) >= minMasked {
+			line = strings.TrimSpace(line)
+			if len(line) >= minMasked {
 				lines = append(lines, line)
 			}
 		}

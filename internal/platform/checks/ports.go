@@ -63,7 +63,8 @@ func (s System) Owner(protocol string, number int) (program string, taken bool) 
 				continue
 			}
 			taken = true
-			if program = s.holder("socket:[" + f[9] + "]"); program != "" {
+			program = s.holder("socket:[" + f[9] + "]")
+			if program != "" {
 				return program, true
 			}
 		}

@@ -51,7 +51,8 @@ func (s Sizer) Size(ctx context.Context, rel string, except ...string) (bytes in
 		}
 		if info, err := entry.Info(); err == nil {
 			if st := info.Sys().(*syscall.Stat_t); !linked[st.Ino] {
-				if bytes += st.Blocks * 512; st.Nlink > 1 && !entry.IsDir() {
+				bytes += st.Blocks * 512
+				if st.Nlink > 1 && !entry.IsDir() {
 					linked[st.Ino] = true
 				}
 			}

@@ -47,7 +47,8 @@ func Listen(socket string) (*net.UnixListener, error) {
 		// Listen under a temporary name, so that the socket accepts connections as soon as it appears.
 		fresh := short + "+"
 		_ = os.Remove(fresh)
-		if l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fresh}); err != nil {
+		l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fresh})
+		if err != nil {
 			return err
 		}
 		l.SetUnlinkOnClose(false)

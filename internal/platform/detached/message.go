@@ -39,7 +39,8 @@ func Receive(c *net.UnixConn, message any) (files []int, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if files, err = parseRights(rights[:rn]); err != nil {
+	files, err = parseRights(rights[:rn])
+	if err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -99,7 +99,8 @@ func askSoon(t *testing.T, from, to Node) {
 	var err error
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
 		var got string
-		if got, err = ask(from, to); err == nil && got == to.Name {
+		got, err = ask(from, to)
+		if err == nil && got == to.Name {
 			return
 		}
 	}

@@ -38,7 +38,8 @@ func (s *Swarm) Exec(n Node, command, env []string) error {
 	if err != nil {
 		return fmt.Errorf("find command: %w", err)
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	path, err = filepath.Abs(path)
+	if err != nil {
 		return fmt.Errorf("find command: %w", err)
 	}
 	runtime.LockOSThread() // the command gets this thread's namespaces

@@ -113,7 +113,8 @@ func fetchRoot(ctx context.Context, network wire.Network, addr string) (rootPEM 
 		if status.Code(err) == codes.Unimplemented {
 			return nil, theirs, model.Errorf(model.Unavailable, "%s is a worker, not a manager: use the address of a manager", addr)
 		}
-		if last = err; status.Code(err) == codes.Unavailable && ctx.Err() == nil {
+		last = err
+		if status.Code(err) == codes.Unavailable && ctx.Err() == nil {
 			return nil, theirs, err // connection refused
 		}
 		if err := backoff.Sleep(ctx, retryAfter); err != nil {
@@ -141,7 +142,8 @@ func request(
 	if err != nil {
 		return nil, nil, err
 	}
-	if req.Csr, err = pki.NewCSR(rand.Reader, key); err != nil {
+	req.Csr, err = pki.NewCSR(rand.Reader, key)
+	if err != nil {
 		return nil, nil, err
 	}
 	call, cancel := context.WithTimeout(ctx, callTimeout)

@@ -68,7 +68,8 @@ func (a *authority) IssueNodeCertificate(
 	caller, _ := wire.Caller(ctx)
 	id := caller.NodeID
 	if id == "" {
-		if id = "new"; req.GetToken() != a.token {
+		id = "new"
+		if req.GetToken() != a.token {
 			return nil, model.Errorf(model.Invalid, "A valid join token is necessary to join this cluster")
 		}
 	}
@@ -117,7 +118,8 @@ func withAuthority(t *testing.T, test func(*testing.T, *authority)) {
 		a := &authority{
 			t: t, net: memnet.New(mathrand.New(mathrand.NewPCG(1, 1))), root: root, nodes: map[string]*api.Certificate{}, role: pki.WorkerRole,
 		}
-		if a.token, err = pki.NewToken(rand.Reader, root.CertPEM, false); err != nil {
+		a.token, err = pki.NewToken(rand.Reader, root.CertPEM, false)
+		if err != nil {
 			t.Fatal(err)
 		}
 		creds := &wire.Credentials{Machine: wire.Machine{Network: a.net.Host("10.0.0.1")}}

@@ -33,10 +33,12 @@ func Return(ctx context.Context, creds *wire.Credentials, addr string) (keystore
 		return keystore.Identity{}, err
 	}
 	req := &skepv1.ReturnRequest{Certificate: now.ChainPEM}
-	if req.Csr, err = pki.NewCSR(rand.Reader, key); err != nil {
+	req.Csr, err = pki.NewCSR(rand.Reader, key)
+	if err != nil {
 		return keystore.Identity{}, err
 	}
-	if req.Signature, err = pki.SignReturn(rand.Reader, old, req.GetCsr()); err != nil {
+	req.Signature, err = pki.SignReturn(rand.Reader, old, req.GetCsr())
+	if err != nil {
 		return keystore.Identity{}, err
 	}
 	call, cancel := context.WithTimeout(ctx, callTimeout)

@@ -53,7 +53,8 @@ func (f *Fair) leave(key string, w *waiter) {
 	select {
 	case <-w.admitted:
 		f.used--
-		if f.held[key]--; f.held[key] == 0 {
+		f.held[key]--
+		if f.held[key] == 0 {
 			delete(f.held, key)
 		}
 		f.admit()
@@ -63,7 +64,8 @@ func (f *Fair) leave(key string, w *waiter) {
 }
 
 func (f *Fair) setQueue(key string, queue []*waiter) {
-	if f.waiting[key] = queue; len(queue) == 0 {
+	f.waiting[key] = queue
+	if len(queue) == 0 {
 		delete(f.waiting, key)
 	}
 }

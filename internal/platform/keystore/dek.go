@@ -33,10 +33,12 @@ const (
 func (s *Store) DEKs() (current, pending []byte, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if current, err = s.openKey(dekHeader); err != nil {
+	current, err = s.openKey(dekHeader)
+	if err != nil {
 		return nil, nil, err
 	}
-	if pending, err = s.openKey(pendingHeader); err != nil {
+	pending, err = s.openKey(pendingHeader)
+	if err != nil {
 		return nil, nil, err
 	}
 	if current != nil {

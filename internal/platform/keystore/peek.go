@@ -50,7 +50,8 @@ func Peek(dir string, kek []byte) (Peeked, error) {
 	file, err := pki.DecodeKeyFile(data, nil)
 	if errors.Is(err, pki.ErrLocked) {
 		p.Sealed = true
-		if file, err = pki.DecodeKeyFile(data, kek); errors.Is(err, pki.ErrLocked) && len(kek) == 0 {
+		file, err = pki.DecodeKeyFile(data, kek)
+		if errors.Is(err, pki.ErrLocked) && len(kek) == 0 {
 			return p, nil
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // ProvidedRoot returns the root certificate and optional key that an administrator placed in the directory of a node
 // without an identity, to initialize a swarm with. Both are nil if there is no certificate.
 func (s *Store) ProvidedRoot() (certPEM, keyPEM []byte, err error) {
-	if certPEM, err = optional(s.path(rootFile)); err != nil || certPEM == nil {
+	certPEM, err = optional(s.path(rootFile))
+	if err != nil || certPEM == nil {
 		return nil, nil, err
 	}
 	keyPEM, err = optional(s.path(rootKeyFile))

@@ -49,7 +49,8 @@ func Parse(name string, text []byte) (*skepv1.ApplyPolicyRequest, error) {
 		return nil, fmt.Errorf("%s has no section, such as teams or admission: `skep policy export --all` writes an example", name)
 	}
 	var errs []error
-	if req.Policy, errs = f.policy(); len(errs) == 0 {
+	req.Policy, errs = f.policy()
+	if len(errs) == 0 {
 		errs = flatten(swarmpolicy.Normalize(req.GetPolicy(), new(skepv1.SwarmPolicy)))
 	}
 	for _, err := range errs[:min(len(errs), maxSought)] {
@@ -93,7 +94,8 @@ func convert[From, To any](section string, entries *[]From, errs *[]error, one f
 	out := make([]To, len(*entries))
 	for i, e := range *entries {
 		var err error
-		if out[i], err = one(e); err != nil {
+		out[i], err = one(e)
+		if err != nil {
 			*errs = append(*errs, &swarmpolicy.EntryError{Section: section, Index: i, Err: err})
 		}
 	}

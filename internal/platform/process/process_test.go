@@ -76,7 +76,8 @@ func TestKillAllTakesDescendants(t *testing.T) {
 	var all []Process
 	for len(all) < 3 && time.Now().Before(deadline) {
 		var err error
-		if all, err = Select(want); err != nil {
+		all, err = Select(want)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

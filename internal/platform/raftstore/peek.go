@@ -40,7 +40,8 @@ func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
 		return nil, fmt.Errorf("open raft log: %w", err)
 	}
 	defer w.Close() //nolint:errcheck // only read
-	if p.Metadata, p.HardState, p.Entries, err = w.ReadAll(); err != nil {
+	p.Metadata, p.HardState, p.Entries, err = w.ReadAll()
+	if err != nil {
 		return nil, fmt.Errorf("read raft log: %w", err)
 	}
 	p.Last = p.Snapshot.GetMetadata().GetIndex()
@@ -69,7 +70,8 @@ func (p *Peeked) readSnapshot(dir string, keys [][]byte) error {
 		if err != nil {
 			continue
 		}
-		if s.Data, err = Open(s.GetData(), keys...); err != nil {
+		s.Data, err = Open(s.GetData(), keys...)
+		if err != nil {
 			s.Data, p.Sealed = nil, true
 		}
 		if info, err := os.Stat(path); err == nil {

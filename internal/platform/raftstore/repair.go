@@ -72,7 +72,8 @@ func keepRest(f *os.File, from int64, path string) error {
 		return err
 	}
 	rest, err := io.ReadAll(f)
-	if rest = bytes.TrimRight(rest, "\x00"); err != nil || len(rest) == 0 {
+	rest = bytes.TrimRight(rest, "\x00")
+	if err != nil || len(rest) == 0 {
 		return err
 	}
 	if err := os.WriteFile(path, rest, 0o600); err != nil {

@@ -164,7 +164,8 @@ func readSnapshot(path string, keys [][]byte) (*raftpb.Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot %s: %w", path, err)
 	}
-	if s.Data, err = Open(s.GetData(), keys...); err != nil {
+	s.Data, err = Open(s.GetData(), keys...)
+	if err != nil {
 		return nil, fmt.Errorf("read snapshot %s: %w", path, err)
 	}
 	return s, nil

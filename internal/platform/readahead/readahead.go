@@ -60,7 +60,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 		}
 		var ok bool
 		r.offset = 0
-		if r.current, ok = <-r.full; !ok {
+		r.current, ok = <-r.full
+		if !ok {
 			return 0, r.err
 		}
 	}

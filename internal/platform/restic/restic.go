@@ -53,7 +53,8 @@ func Version(ctx context.Context) (minor int, _ error) {
 	}
 	major, _ := strconv.Atoi(string(match[1])) // digits
 	minor, _ = strconv.Atoi(string(match[2]))
-	if minor += 1000 * major; minor < oldestMinor {
+	minor += 1000 * major
+	if minor < oldestMinor {
 		return 0, model.Errorf(model.Unimplemented, "%s is too old: install version 0.%d or later", match[0], oldestMinor)
 	}
 	return minor, nil

@@ -34,7 +34,8 @@ func (r *Repository) Restore(ctx context.Context, id, dir string, only ...string
 	if r.minor >= xattrFilterMinor {
 		args = append(args, "--exclude-xattr", selinuxLabel)
 	}
-	if onlyLabels, err = r.restore(ctx, args, id); !onlyLabels {
+	onlyLabels, err = r.restore(ctx, args, id)
+	if !onlyLabels {
 		return err
 	}
 	return nil

@@ -19,7 +19,8 @@ func YAML(name string, text []byte) (*yaml.Node, error) {
 		return nil, nil //nolint:nilnil // nothing is set
 	}
 	if err == nil {
-		if err = d.Decode(&second); errors.Is(err, io.EOF) {
+		err = d.Decode(&second)
+		if errors.Is(err, io.EOF) {
 			err = nil
 		} else if err == nil {
 			return nil, fmt.Errorf("%s:%d: a second document begins here: a configuration file has one", name, second.Line)

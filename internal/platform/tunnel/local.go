@@ -29,7 +29,8 @@ func OpenLocal(ctx context.Context, serve func(Stream) error, nodeID, handler st
 		go func() {
 			defer cancel()
 			defer close(l.toCaller)
-			if l.err = serve(localBroker{l}); ctx.Err() != nil {
+			l.err = serve(localBroker{l})
+			if ctx.Err() != nil {
 				l.err = status.FromContextError(ctx.Err()).Err()
 			} else if l.err == nil {
 				l.err = io.EOF

@@ -38,7 +38,8 @@ func (dial Dialer) OpenDirect(ctx context.Context, t *skepv1.VolumeTransfer, add
 func (d *Direct) Round(_ context.Context, bytesPerSecond uint64, progress func(bytes uint64) error) error {
 	err := d.from.Send(&skepv1.VolumeCall{Action: skepv1.VolumeCall_PUSH, Rate: bytesPerSecond})
 	for reply := new(skepv1.VolumeReply); err == nil && !reply.GetRoundEnded(); {
-		if err = d.from.Receive(reply); err == nil && reply.GetCopied() > 0 {
+		err = d.from.Receive(reply)
+		if err == nil && reply.GetCopied() > 0 {
 			err = progress(reply.GetCopied())
 		}
 	}

@@ -66,7 +66,8 @@ func (r *Relay) forward(from, to *Conn, pace func(int) error) (*skepv1.TreeMessa
 		}
 		size, err := DataSize(m)
 		if err == nil && size > 0 {
-			if err = from.ReceiveData(r.buf[:size]); err == nil {
+			err = from.ReceiveData(r.buf[:size])
+			if err == nil {
 				err = pace(size)
 			}
 		}

@@ -43,7 +43,8 @@ type batchedConn struct {
 func (c batchedConn) Write(p []byte) (int, error) {
 	c.below.hold()
 	n, err := c.Conn.Write(p)
-	if err = cmp.Or(err, c.below.release()); err != nil {
+	err = cmp.Or(err, c.below.release())
+	if err != nil {
 		return 0, err
 	}
 	return n, nil

@@ -59,10 +59,12 @@ func newPlainManager(t *testing.T, alive bool) *plainManager {
 	m := new(plainManager)
 	var err error
 	var config net.ListenConfig
-	if m.listen, err = config.Listen(t.Context(), "tcp", "127.0.0.1:0"); err != nil {
+	m.listen, err = config.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if m.conn, err = grpc.NewClient(m.listen.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
+	m.conn, err = grpc.NewClient(m.listen.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.conn.Close() })

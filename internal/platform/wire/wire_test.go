@@ -53,7 +53,8 @@ func inRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{T: t, net: memnet.New(mathrand.New(mathrand.NewPCG(1, 1))), removed: map[string]bool{}, leads: true}
 		var err error
-		if r.root, err = pki.NewRoot(rand.Reader, time.Now()); err != nil {
+		r.root, err = pki.NewRoot(rand.Reader, time.Now())
+		if err != nil {
 			t.Fatal(err)
 		}
 		leader := r.serve(leaderAddr, r.creds("10.0.0.1", "leader", "swarm", pki.ManagerRole), func() bool { return r.leads })

@@ -21,10 +21,12 @@ func pair(t *testing.T, n *Network) (client, server net.Conn) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if client, err = n.Host("10.0.0.1").Dial(t.Context(), "10.0.0.2:1"); err != nil {
+	client, err = n.Host("10.0.0.1").Dial(t.Context(), "10.0.0.2:1")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if server, err = l.Accept(); err != nil {
+	server, err = l.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
 	return client, server
@@ -52,7 +54,8 @@ func TestDelayAndOrder(t *testing.T) {
 		}
 		began := time.Now()
 		data, err := io.ReadAll(server)
-		if got = string(data); err != nil || got != want {
+		got = string(data)
+		if err != nil || got != want {
 			t.Errorf("read %q, %v, want %q", got, err, want)
 		}
 		if took := time.Since(began); took < 200*time.Millisecond {

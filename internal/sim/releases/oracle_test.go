@@ -75,7 +75,8 @@ type entry struct {
 }
 
 func (o *oracle) note(format string, args ...any) {
-	if o.notes++; o.notes < maxNotes {
+	o.notes++
+	if o.notes < maxNotes {
 		o.log = append(o.log, entry{time.Now(), format, args})
 	}
 }

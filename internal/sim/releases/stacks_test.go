@@ -123,7 +123,8 @@ volumes: {VOLUME: {}, uploads: {}}
 `, after, oneOf(m, "", "volumes: ['uploads:/uploads'], "), app, oneOf(m, "", "", "", ", skep.rollback: stack"), update(),
 		oneOf(m, "", after), app, update(), app)
 	must(m.skep.EnableHTTPS(m.Context(), new(skepv1.EnableHTTPSRequest)))
-	if m.usesGit = m.random.IntN(3) > 0; m.usesGit {
+	m.usesGit = m.random.IntN(3) > 0
+	if m.usesGit {
 		must(m.skep.PutGit(m.Context(), &skepv1.PutGitRequest{
 			Source: &skepv1.GitSource{Stack: stack, Url: "https://git.example/shop"}, RollsBack: new(true), Protect: new(false),
 		}))

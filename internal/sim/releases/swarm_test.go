@@ -165,7 +165,8 @@ func withState(t *api.Task, state api.TaskState, text string) *api.Task {
 func (s *swarm) runAgents(ctx context.Context) {
 	instant, writes := time.Now(), 0
 	for cursor := s.state.Follow(); ctx.Err() == nil; cursor.Drain() {
-		if writes++; !instant.Equal(time.Now()) {
+		writes++
+		if !instant.Equal(time.Now()) {
 			instant, writes = time.Now(), 0
 		} else if writes > maxWrites {
 			s.livelock.Store(true)

@@ -15,7 +15,8 @@ func For(t testing.TB) uint64 {
 	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv("SKEP_SEED"); text != "" { //nolint:forbidigo // only tests call it
 		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+		seed, err = strconv.ParseUint(text, 10, 64)
+		if err != nil {
 			t.Fatalf("SKEP_SEED: %v", err)
 		}
 	}

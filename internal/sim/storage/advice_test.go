@@ -131,7 +131,8 @@ func (u *user) takeStep(step *skepv1.RemedyStep) error {
 		return u.write(func(tx *store.Tx) error { return transfers.Cancel(tx, rand.Reader, transfers.Active(s, slot)) })
 	case skepv1.RemedyStep_MOVE:
 		t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, slot)
-		if t.ToNodeId = step.GetNodeId(); err != nil {
+		t.ToNodeId = step.GetNodeId()
+		if err != nil {
 			return err
 		}
 		return u.completed(u.transfer(t))

@@ -67,7 +67,8 @@ func (s *swarm) work(view *store.Snapshot, slot backups.Slot) (status *skepv1.Ba
 			status = model.Clone(slot.Status)
 			backups.Checked(status, slot.Status, []*skepv1.VolumeBackup{{Snapshot: status.GetGood().GetSnapshot()}}, result)
 		default:
-			if status = model.Clone(slot.Status); due == backups.Backup {
+			status = model.Clone(slot.Status)
+			if due == backups.Backup {
 				s.store(h, slot, result)
 			}
 			backups.Finish(status, slot.Status, due, result)

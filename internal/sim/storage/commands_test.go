@@ -315,7 +315,8 @@ func (u *user) labelVolume(name, value string) error {
 		}
 		labelMount(spec.GetTask().GetContainer().GetMounts()[i], value)
 		u.sleep(0) // or the update may meet a controller's
-		if result = u.update("label "+name+" "+value, service, func(s *api.ServiceSpec) { s.Task = spec.GetTask() }); result != nil {
+		result = u.update("label "+name+" "+value, service, func(s *api.ServiceSpec) { s.Task = spec.GetTask() })
+		if result != nil {
 			break
 		}
 	}
@@ -324,7 +325,8 @@ func (u *user) labelVolume(name, value string) error {
 }
 
 func labelMount(m *api.Mount, value string) {
-	if m.VolumeOptions = nil; value != "" {
+	m.VolumeOptions = nil
+	if value != "" {
 		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.CopiesLabel: value}}
 	}
 }
@@ -463,7 +465,8 @@ func (u *user) remove(service *api.Service) error {
 // rename does what a deployment with --prune does.
 func (u *user) rename(service *api.Service) error {
 	spec := model.Clone(service.GetSpec())
-	if spec.Annotations.Name = u.name(); model.IsJob(spec) || u.state.View().IDByName(model.Services, spec.GetAnnotations().GetName()) != "" {
+	spec.Annotations.Name = u.name()
+	if model.IsJob(spec) || u.state.View().IDByName(model.Services, spec.GetAnnotations().GetName()) != "" {
 		return errSkipped
 	}
 	u.must(u.remove(service))
@@ -541,7 +544,8 @@ func (u *user) releaseWith(slot *skepv1.SlotVolumes, ignoreStandby bool) error {
 func (u *user) dismiss(slot *skepv1.SlotVolumes) error {
 	_, err := u.volumes.DismissVolumes(u.Context(), selector(slot, false))
 	for _, name := range u.namesOf(slot) {
-		if u.oracle.accepted[name] = true; u.oracle.unknown[name] { // the other copies are given up, and one may be the newest
+		u.oracle.accepted[name] = true
+		if u.oracle.unknown[name] { // the other copies are given up, and one may be the newest
 			u.oracle.forget(name)
 		}
 	}
@@ -590,7 +594,8 @@ func (u *user) restoreOn(slot *skepv1.SlotVolumes, node string) error {
 		}
 		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: name, BackupName: name})
 	}
-	if t.Backup = (&skepv1.BackupLocator{Snapshot: volumes.SlotName(slot)}); transfers.HasSource(t) {
+	t.Backup = (&skepv1.BackupLocator{Snapshot: volumes.SlotName(slot)})
+	if transfers.HasSource(t) {
 		t.ToNodeId, t.To = t.GetFromNodeId(), t.GetFrom()
 	} else {
 		t.ToNodeId, t.To = node, node
@@ -620,7 +625,8 @@ func (u *user) transfer(t *skepv1.VolumeTransfer) error {
 		}
 		v.NewId = fmt.Sprint("v", u.next())
 	}
-	if err = cmp.Or(transfers.Gather(s, t), u.write(func(tx *store.Tx) error { return transfers.Begin(tx, rand.Reader, t) })); err == nil {
+	err = cmp.Or(transfers.Gather(s, t), u.write(func(tx *store.Tx) error { return transfers.Begin(tx, rand.Reader, t) }))
+	if err == nil {
 		u.oracle.note("begin the %s for %v", transfers.Title(t), t.GetSlots())
 	}
 	return err

@@ -40,7 +40,8 @@ func (u *user) lastCopyCommands() map[string]func() error {
 				}
 				h := pick(u, u.host(slot.GetCurrent().GetNodeId()), pick(u, u.hosts...))
 				u.oracle.note("cut off %s", h.name)
-				if h.cut = true; u.state.View().Node(h.id) != nil {
+				h.cut = true
+				if u.state.View().Node(h.id) != nil {
 					u.setNode(h, func(*api.Node) {})
 				}
 				return nil

@@ -108,7 +108,8 @@ func (h *host) users(name string) (list []*container) {
 func (s *swarm) runAgents(ctx context.Context) {
 	instant, writes := time.Now(), 0
 	for cursor := s.state.Follow(); ctx.Err() == nil; cursor.Drain() {
-		if writes++; !instant.Equal(time.Now()) {
+		writes++
+		if !instant.Equal(time.Now()) {
 			instant, writes = time.Now(), 0
 		}
 		var wake time.Time
@@ -218,15 +219,18 @@ func (s *swarm) start(tx *store.Tx, h *host, c *container, t *api.Task) error {
 	}
 	before := tx.Snapshot()
 	wait, err := volumes.Claim(tx, rand.Reader, t, claimed)
-	if t = tx.Snapshot().Task(t.GetId()); err != nil || wait != "" {
-		if c.due = time.Now().Add(claimRetry); err != nil || t.GetStatus().GetErr() == wait {
+	t = tx.Snapshot().Task(t.GetId())
+	if err != nil || wait != "" {
+		c.due = time.Now().Add(claimRetry)
+		if err != nil || t.GetStatus().GetErr() == wait {
 			return err
 		}
 		return setState(tx, t, api.TaskState_READY, wait)
 	}
 	s.oracle.checkHome(before, tx.Snapshot(), h, t)
 	s.oracle.starts(tx.Snapshot(), h, t)
-	if c.running = true; t.GetDesiredState() == api.TaskState_COMPLETE {
+	c.running = true
+	if t.GetDesiredState() == api.TaskState_COMPLETE {
 		c.due = time.Now().Add(stopDelay)
 	}
 	return setState(tx, t, api.TaskState_RUNNING, "")
@@ -246,7 +250,8 @@ func (s *swarm) report(tx *store.Tx, h *host) error {
 		})
 	}
 	update, repeat := volumes.Report(tx.Snapshot(), tx.Snapshot().Node(h.id), req)
-	if h.reportAt = (time.Time{}); repeat {
+	h.reportAt = (time.Time{})
+	if repeat {
 		h.reportAt = time.Now().Add(claimRetry)
 	}
 	_, err := update.Save(tx, rand.Reader, math.MaxInt)

@@ -132,7 +132,8 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 				o.only[k.service] = t.GetSlot()
 			}
 			o.writes(spec, slot, h, u.name, further)
-			if o.wrote[k] = o.serial; k.scheduled(s) {
+			o.wrote[k] = o.serial
+			if k.scheduled(s) {
 				o.unsaved[k] = unsavedWrite{number: o.serial, at: o.clock()}
 			}
 		}
@@ -186,7 +187,8 @@ func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string
 			o.split[name] = true
 		}
 	}
-	if d.writes = append(d.writes, o.next()); len(d.writes) == 1 {
+	d.writes = append(d.writes, o.next())
+	if len(d.writes) == 1 {
 		h.changed()
 	}
 	if stayLabel(spec) == "false" {
@@ -196,7 +198,8 @@ func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string
 		o.last[name] = map[string]int{}
 	}
 	if delete(o.last[name], slot); protected(spec) {
-		if o.last[name][slot] = o.serial; !further {
+		o.last[name][slot] = o.serial
+		if !further {
 			o.latest[name], o.unknown[name] = write{o.serial, spec.GetAnnotations().GetName(), model.IsJob(spec)}, false
 		}
 	}

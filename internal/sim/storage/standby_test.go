@@ -181,7 +181,8 @@ func (o *oracle) failedOver(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolum
 func (o *oracle) chose(h *host, names []string) {
 	for _, name := range names {
 		o.forget(name)
-		if o.split[name] = true; h.disks[name] != nil {
+		o.split[name] = true
+		if h.disks[name] != nil {
 			delete(o.superseded, h.disks[name].id)
 		}
 	}

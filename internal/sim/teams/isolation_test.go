@@ -88,7 +88,8 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 			c, response, excused := s.ordinary(shop), "", shared != nil && shared[i].excused
 			if !excused {
 				err := run("shop", c)
-				if excused = shared == nil && err != nil && c.adds && s.claimedEarlier(err); !excused {
+				excused = shared == nil && err != nil && c.adds && s.claimedEarlier(err)
+				if !excused {
 					response = ids.ReplaceAllString(fmt.Sprint(err), "ID")
 				}
 			}

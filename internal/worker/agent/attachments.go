@@ -85,14 +85,16 @@ func (t *Attachments) Attach(ctx context.Context, req runtime.SandboxRequest) (_
 		}()
 	}
 	for i, o := range req.Overlays {
-		if req.Overlays[i].Make = t.made(o.NetworkID); req.Overlays[i].Make != nil {
+		req.Overlays[i].Make = t.made(o.NetworkID)
+		if req.Overlays[i].Make != nil {
 			continue
 		}
 		if o.Address.IsValid() || t.bridges != nil && t.bridges.Bridge(o) {
 			continue
 		}
 		var err error
-		if req.Overlays[i], err = t.ask(ctx, &req, o); err != nil {
+		req.Overlays[i], err = t.ask(ctx, &req, o)
+		if err != nil {
 			return runtime.Sandbox{}, err
 		}
 	}
@@ -119,7 +121,8 @@ func (t *Attachments) keep(containerID string) (done func()) {
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if t.asking[containerID]--; t.asking[containerID] == 0 {
+		t.asking[containerID]--
+		if t.asking[containerID] == 0 {
 			delete(t.asking, containerID)
 		}
 		t.notify()
@@ -329,7 +332,8 @@ func (a *Agent) detach(ctx context.Context, task *api.Task) error {
 	}
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, err = client.DetachNetwork(call, &api.DetachNetworkRequest{AttachmentId: task.GetId()}); status.Code(err) == codes.NotFound {
+	_, err = client.DetachNetwork(call, &api.DetachNetworkRequest{AttachmentId: task.GetId()})
+	if status.Code(err) == codes.NotFound {
 		return nil
 	}
 	return err

@@ -87,7 +87,8 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 	case skepv1.VolumeCall_VERIFY_BACKUP:
 		err = c.VerifyBackup(ctx, call.GetTransfer())
 	case skepv1.VolumeCall_TEST:
-		if err = a.testBackup(ctx, c, call); errors.Is(err, volumebackup.ErrNoRoom) && call.GetVerify() {
+		err = a.testBackup(ctx, c, call)
+		if errors.Is(err, volumebackup.ErrNoRoom) && call.GetVerify() {
 			reply.OnlyVerified, err = err.Error(), c.Verify(ctx, call.GetSnapshot())
 		}
 	case skepv1.VolumeCall_DUMP:

@@ -52,7 +52,8 @@ func (c *contact) failed(err error) {
 	if wire.SaysClone(err) {
 		c.refusals++
 	}
-	if c.err = err; c.lost.IsZero() {
+	c.err = err
+	if c.lost.IsZero() {
 		c.lost = time.Now()
 	}
 }

@@ -110,7 +110,8 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	if err := addPrivileges(host, spec.GetPrivileges()); err != nil {
 		return nil, err
 	}
-	if host.Mounts, err = mounts(spec.GetMounts()); err != nil {
+	host.Mounts, err = mounts(spec.GetMounts())
+	if err != nil {
 		return nil, err
 	}
 	w.addSocket(host, task)
@@ -121,7 +122,8 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	if err := addOptions(config, host, task); err != nil {
 		return nil, err
 	}
-	if networking, err = addMAC(networking, mode, task); err != nil {
+	networking, err = addMAC(networking, mode, task)
+	if err != nil {
 		return nil, err
 	}
 	relabel, err := containeropt.ReadRelabel(task.GetServiceAnnotations().GetLabels()[containeropt.RelabelLabel])
@@ -362,7 +364,8 @@ func resources(task *api.Task, spec *api.ContainerSpec) container.Resources {
 	if r.Memory > 0 {
 		r.MemorySwap = 2 * r.Memory
 		if swap := req.GetSwapBytes(); swap != nil {
-			if r.MemorySwap = r.Memory + swap.GetValue(); swap.GetValue() < 0 {
+			r.MemorySwap = r.Memory + swap.GetValue()
+			if swap.GetValue() < 0 {
 				r.MemorySwap = -1
 			}
 		}
@@ -468,7 +471,8 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 			if o := m.GetTmpfsOptions(); o != nil {
 				c.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: o.GetSizeBytes(), Mode: fileMode(o.GetMode())}
 				var err error
-				if c.TmpfsOptions.Options, err = containeropt.TmpfsOptions(m); err != nil {
+				c.TmpfsOptions.Options, err = containeropt.TmpfsOptions(m)
+				if err != nil {
 					return nil, err
 				}
 			}

@@ -137,7 +137,8 @@ func (m *managed) awaitDriver(ctx context.Context, c *container.InspectResponse)
 	for !m.driver.ready {
 		select {
 		case err := <-m.driver.probed:
-			if m.driver.ready = err == nil; err != nil {
+			m.driver.ready = err == nil
+			if err != nil {
 				m.waitBecause(fmt.Sprintf("waiting for the CSI driver to respond at %s: %v", driverSocket, err))
 			}
 		case <-exit:

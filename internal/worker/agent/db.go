@@ -84,7 +84,8 @@ func (d *database) open(record []byte) (plain []byte, fresh bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	if plain, err = raftstore.Open(record, keys[0]); err == nil || len(keys) == 1 {
+	plain, err = raftstore.Open(record, keys[0])
+	if err == nil || len(keys) == 1 {
 		return plain, true, err
 	}
 	plain, err = raftstore.Open(record, keys[1:]...)
@@ -154,7 +155,8 @@ func (d *database) copyTo(path string) error {
 						if err != nil {
 							return b.Put(key, record) // load reports it
 						}
-						if record, err = d.seal(plain); err != nil {
+						record, err = d.seal(plain)
+						if err != nil {
 							return err
 						}
 					}
@@ -175,7 +177,8 @@ func openDatabase(dir string, keys Keys) (*database, error) {
 	path := filepath.Join(dir, "tasks.db")
 	d := &database{keys: keys}
 	var err error
-	if d.db, err = openFile(path, &d.lost); err != nil {
+	d.db, err = openFile(path, &d.lost)
+	if err != nil {
 		return nil, err
 	}
 	if keys == nil {
@@ -233,10 +236,12 @@ func (d *database) put(tasks ...*api.Task) error {
 		if err != nil {
 			return fmt.Errorf("store task: %w", err)
 		}
-		if rawTask, err = d.seal(rawTask); err != nil {
+		rawTask, err = d.seal(rawTask)
+		if err != nil {
 			return fmt.Errorf("store task: %w", err)
 		}
-		if rawStatus, err = d.seal(rawStatus); err != nil {
+		rawStatus, err = d.seal(rawStatus)
+		if err != nil {
 			return fmt.Errorf("store task: %w", err)
 		}
 		records = append(records, record{id: []byte(task.GetId()), data: rawTask, status: rawStatus})
@@ -262,7 +267,8 @@ func (d *database) putStatus(id string, status *api.TaskStatus) error {
 	if err != nil {
 		return fmt.Errorf("store task status: %w", err)
 	}
-	if raw, err = d.seal(raw); err != nil {
+	raw, err = d.seal(raw)
+	if err != nil {
 		return fmt.Errorf("store task status: %w", err)
 	}
 	return d.write(func(tx *bbolt.Tx) error {

@@ -42,7 +42,8 @@ func (d *dockerWriters) faults(docker hostfs.Docker, tasks []*api.Task) (found [
 	for _, task := range tasks {
 		var shared, containers []string
 		for _, path := range importedData(task) {
-			if all = append(all, path); len(d.byPath[path]) > 0 {
+			all = append(all, path)
+			if len(d.byPath[path]) > 0 {
 				shared, containers = append(shared, path), append(containers, d.byPath[path]...)
 			}
 		}

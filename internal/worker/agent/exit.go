@@ -75,7 +75,8 @@ func (m *managed) exitOf(ctx context.Context, task *api.Task, c *container.Inspe
 		m.w.explainOOM(ctx, &x, task, c)
 	}
 	var known bool
-	if x.Secrets, known = m.w.secretValues(task); known {
+	x.Secrets, known = m.w.secretValues(task)
+	if known {
 		x.Log = m.lastLines(ctx, c.ID)
 	} else {
 		x.HealthOutput = "" // it cannot be redacted

@@ -84,7 +84,8 @@ func (h *hostMonitor) fault() string {
 func (h *hostMonitor) writeFailed(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.holdUntil = time.Now().Add(unconfirmedFor); h.cause == "" {
+	h.holdUntil = time.Now().Add(unconfirmedFor)
+	if h.cause == "" {
 		h.setCause(err.Error())
 		signal(h.failed)
 	}
@@ -241,7 +242,8 @@ func (a *Agent) reportStartFault(ctx context.Context, conn grpc.ClientConnInterf
 		_, err := client.ReportStartFault(call, &skepv1.ReportStartFaultRequest{SessionId: session, Cause: cause})
 		cancel()
 		unsupported := status.Code(err) == codes.Unimplemented || status.Code(err) == codes.PermissionDenied // as by Docker's managers
-		if sent, known = cause, err == nil || unsupported; known {
+		sent, known = cause, err == nil || unsupported
+		if known {
 			continue
 		}
 		a.cfg.Log.Debug("start fault not reported", slog.Any("error", err))

@@ -225,10 +225,12 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 	}
 	if tail && t.query.Tail != nil {
 		var err error
-		if from, last, err = t.start(ctx, int(t.query.GetTail())); err != nil {
+		from, last, err = t.start(ctx, int(t.query.GetTail()))
+		if err != nil {
 			return err
 		}
-		if t.place = from; !t.query.GetFollow() {
+		t.place = from
+		if !t.query.GetFollow() {
 			backlog = t.atMost(t.earlier+int(t.query.GetTail()), backlog)
 		}
 	}
@@ -264,7 +266,8 @@ var errTailEnded = errors.New("the tail has ended")
 func (t *taskLog) atMost(matches int, each func(runtime.LogLine) error) func(runtime.LogLine) error {
 	return func(l runtime.LogLine) error {
 		if t.found(l) {
-			if matches--; matches < 0 {
+			matches--
+			if matches < 0 {
 				return errTailEnded
 			}
 		}

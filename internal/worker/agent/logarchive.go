@@ -46,7 +46,8 @@ func (w *worker) archiveLog(ctx context.Context, c *container.InspectResponse) {
 // logBegin returns the time before which rotation may have deleted lines of a container, or zero.
 func logBegin(ctx context.Context, c *container.InspectResponse) time.Time {
 	cfg, err := docker.LogOptions(c.HostConfig.LogConfig)
-	if cfg.Path = c.LogPath; err != nil || cfg.Path == "" {
+	cfg.Path = c.LogPath
+	if err != nil || cfg.Path == "" {
 		return time.Time{}
 	}
 	return jsonlog.Begin(ctx, cfg)

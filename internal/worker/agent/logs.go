@@ -106,7 +106,8 @@ func (a *Agent) publish(ctx context.Context, conn grpc.ClientConnInterface, sub 
 	if err := stream.Send(&api.PublishLogsMessage{SubscriptionId: sub.GetId(), Close: true}); err != nil {
 		return err
 	}
-	if _, err = stream.CloseAndRecv(); errors.Is(err, io.EOF) {
+	_, err = stream.CloseAndRecv()
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

@@ -112,7 +112,8 @@ func (a *Agent) networks(ctx context.Context, conn grpc.ClientConnInterface, ses
 			report.BusyTasks, routerChanged = a.cfg.Router.Busy()
 		}
 		var answered bool
-		if report.ExposedPorts, answered = a.worker.exposedPorts(ctx); !answered {
+		report.ExposedPorts, answered = a.worker.exposedPorts(ctx)
+		if !answered {
 			again = time.After(programRetryDelay)
 		}
 		now := a.cfg.Networks.Repairs()
@@ -147,7 +148,8 @@ func (a *Agent) examine(ctx context.Context, session string, order *skepv1.Check
 		answer.Error = err.Error()
 	}
 	answer.Differences = append(answer.Differences, found...)
-	if answer.Refused, err = a.cfg.Networks.Refused(ctx); err != nil && answer.GetError() == "" {
+	answer.Refused, err = a.cfg.Networks.Refused(ctx)
+	if err != nil && answer.GetError() == "" {
 		answer.Error = err.Error()
 	}
 	return answer
@@ -157,7 +159,8 @@ func (a *Agent) examine(ctx context.Context, session string, order *skepv1.Check
 func (a *Agent) answerCheck(ctx context.Context, client skepv1.NetworksClient, answer *skepv1.CheckedRequest) {
 	if p, ok := a.cfg.Networks.(Prober); ok {
 		var err error
-		if answer.Paths, err = p.ProbePaths(ctx); err != nil && answer.GetError() == "" {
+		answer.Paths, err = p.ProbePaths(ctx)
+		if err != nil && answer.GetError() == "" {
 			answer.Error = err.Error()
 		}
 	}

@@ -48,7 +48,8 @@ func (m *managed) doPlugin(ctx context.Context, task *api.Task, p *imagespec.Plu
 		next, err = api.TaskState_RUNNING, plugins.Deploy(ctx, from, p.Env, !p.Disabled)
 	default:
 		for err == nil {
-			if err = backoff.Sleep(ctx, pluginCheck); err == nil {
+			err = backoff.Sleep(ctx, pluginCheck)
+			if err == nil {
 				err = plugins.Check(name, !p.Disabled)
 			}
 		}

@@ -151,7 +151,8 @@ func (p *prober) connect(ctx context.Context) error {
 	request.Header.Set("User-Agent", "skep-ready")
 	path, _, _ := strings.Cut(p.probe.Path, "?")
 	var response *http.Response
-	if err = request.Write(c); err == nil {
+	err = request.Write(c)
+	if err == nil {
 		response, err = http.ReadResponse(bufio.NewReader(io.LimitReader(c, maxProbeResponse)), request)
 	}
 	if err != nil {

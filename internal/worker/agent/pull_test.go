@@ -41,7 +41,8 @@ func (s *fakeRegistry) InspectImage(context.Context, string) (*image.InspectResp
 }
 
 func (s *fakeRegistry) Pull(ctx context.Context, _, _ string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
-	if s.pulls++; s.user != "" && auth.Username != s.user {
+	s.pulls++
+	if s.user != "" && auth.Username != s.user {
 		return model.Errorf(model.Denied, "the token of %s has expired", auth.Username)
 	}
 	for i, wait := range []time.Duration{s.answer, s.serves} {

@@ -24,7 +24,8 @@ const (
 // would otherwise read old data, and write to a copy that the swarm has replaced.
 func (a *Agent) watchRemoval(ctx context.Context) {
 	for checks := 0; backoff.Sleep(ctx, removalInterval) == nil; {
-		if checks++; !a.isRemoved() {
+		checks++
+		if !a.isRemoved() {
 			checks = 0
 		}
 		if checks != removalChecks {

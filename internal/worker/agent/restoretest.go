@@ -120,7 +120,8 @@ func (w *worker) testContainer(original *api.Task, command containeropt.Hook, di
 			bind(restoredDirectory(dir, m.GetSource()), m.GetTarget())
 		}
 	}
-	if opts.Digest, err = signatures.Check(original); err != nil {
+	opts.Digest, err = signatures.Check(original)
+	if err != nil {
 		return nil, err
 	}
 	opts.OnRoot, err = (&managed{w: w}).rootRule(task)

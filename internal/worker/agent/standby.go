@@ -37,7 +37,8 @@ func (a *Agent) serveStandby(ctx context.Context, call *skepv1.VolumeCall) (_ *s
 	case skepv1.VolumeCall_SEAL:
 		err = engine.SealStandby(ctx, t)
 	case skepv1.VolumeCall_TRIM_STANDBY:
-		if err = engine.TrimStandby(ctx, t); err == nil {
+		err = engine.TrimStandby(ctx, t)
+		if err == nil {
 			reply.Volumes = []*skepv1.NodeVolume{{}} // it stands for all volumes of the standby
 			reply.Seal, reply.Volumes[0].Bytes, err = engine.MeasureStandby(ctx, t)
 		}

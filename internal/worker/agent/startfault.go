@@ -163,7 +163,8 @@ func (m *managed) rejection(task *api.Task, fault *hostError) *api.TaskStatus {
 	text := fmt.Sprintf("node %s cannot start tasks: %s", m.w.cfg.Hostname, fault)
 	m.w.rejected.note(slotPrefix(task), errors.New(text))
 	others := slices.DeleteFunc(workload.FailedNodes(task), func(name string) bool { return name == m.w.cfg.Hostname })
-	if others = slices.Compact(others); len(others) > 0 {
+	others = slices.Compact(others)
+	if len(others) > 0 {
 		text += "; the start has also failed because of " + strings.Join(others, " and ")
 	}
 	status := newStatus(task.GetStatus(), api.TaskState_REJECTED, m.w.cfg.Clock())

@@ -176,7 +176,8 @@ func (m *managed) run(ctx context.Context) {
 		}
 		op, cancel := context.WithCancel(ctx)
 		m.mu.Lock()
-		if m.cancel = cancel; action == lifecycle.Stop && len(preStop(task)) > 0 {
+		m.cancel = cancel
+		if action == lifecycle.Stop && len(preStop(task)) > 0 {
 			m.cancel = nil // a stop in progress is never canceled, so that no hook runs twice
 		}
 		stale := m.task != task || m.removed
@@ -288,7 +289,8 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	// Without a record, a restarted daemon would not manage a new container. One that exists must be handled anyway.
 	if !m.stored {
 		err := m.w.db.put(task)
-		if m.stored = err == nil; err != nil && action == lifecycle.Prepare {
+		m.stored = err == nil
+		if err != nil && action == lifecycle.Prepare {
 			return nil, m.blame(ctx, fmt.Errorf("store the task on its node: %w", err))
 		}
 	}
@@ -391,13 +393,16 @@ func (m *managed) createOptions(task *api.Task) (*runtime.CreateOptions, error) 
 	if err != nil {
 		return nil, err
 	}
-	if opts.Digest, err = signatures.Check(task); err != nil {
+	opts.Digest, err = signatures.Check(task)
+	if err != nil {
 		return nil, reason.Wrap(err, reason.New(reason.ImageUnavailable))
 	}
-	if opts.OnRoot, err = m.rootRule(task); err != nil {
+	opts.OnRoot, err = m.rootRule(task)
+	if err != nil {
 		return nil, err
 	}
-	if opts.Within, err = m.w.confined(task); err != nil {
+	opts.Within, err = m.w.confined(task)
+	if err != nil {
 		return nil, err
 	}
 	return opts, m.w.addDriver(opts, task)
@@ -463,18 +468,22 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if err := m.postStart(ctx, task, c.ID); err != nil {
 		return nil, err
 	}
-	if c, err = m.up(ctx, task, c.ID); err != nil {
+	c, err = m.up(ctx, task, c.ID)
+	if err != nil {
 		return nil, err
 	}
-	if c, err = m.awaitDriver(ctx, c); err != nil {
+	c, err = m.awaitDriver(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	if c.State.Running && optionsOf(task).Ready != nil {
-		if c, err = m.watch(ctx, task, c); err != nil {
+		c, err = m.watch(ctx, task, c)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if c, err = m.confirmRunning(ctx, c); err != nil {
+	c, err = m.confirmRunning(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	if !c.State.Running {
@@ -607,7 +616,8 @@ func (m *managed) observe(ctx context.Context, task *api.Task) (*api.TaskStatus,
 		return nil, errors.New("the task's container is gone")
 	}
 	if c.State.Running {
-		if c, err = m.watch(ctx, task, c); err != nil {
+		c, err = m.watch(ctx, task, c)
+		if err != nil {
 			return nil, err
 		}
 		if c.State.Running {
@@ -693,7 +703,8 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 		if warning != nil {
 			reason.SetError(s, warning.Error(), reason.OfError(warning))
 		}
-		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
+		c, err = m.w.cfg.Engine.Inspect(ctx, c.ID)
+		if err != nil {
 			return nil, err
 		}
 		if outlastedGrace(task, c, time.Since(began)) {

@@ -41,7 +41,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 	case skepv1.VolumeCall_AWAIT, skepv1.VolumeCall_PUSH:
 		return a.copyDirectly(ctx, conn, call)
 	case skepv1.VolumeCall_DESCRIBE:
-		if reply, err = a.describeVolumes(ctx, call.GetNames()); err == nil && t != nil {
+		reply, err = a.describeVolumes(ctx, call.GetNames())
+		if err == nil && t != nil {
 			err = engine.ReserveVolumes(ctx, t)
 		}
 	case skepv1.VolumeCall_MEASURE_ANONYMOUS:

@@ -38,7 +38,8 @@ func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface
 		if a.mustReportVolumes.Swap(false) {
 			sent = nil
 		}
-		if sent, err = a.sendVolumes(ctx, conn, sent); err != nil && ctx.Err() == nil {
+		sent, err = a.sendVolumes(ctx, conn, sent)
+		if err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("volumes not reported, trying again", slog.Any("error", err))
 		}
 		switch {
@@ -125,7 +126,8 @@ func (a *Agent) listVolumes(ctx context.Context) (*skepv1.ReportVolumesRequest, 
 			continue
 		}
 		reported := &skepv1.LocalVolume{Name: v.Name}
-		if reported.Id, err = a.cfg.Engine.VolumeID(ctx, v.Name); err == nil && reported.GetId() != "" {
+		reported.Id, err = a.cfg.Engine.VolumeID(ctx, v.Name)
+		if err == nil && reported.GetId() != "" {
 			empty, unknown := a.cfg.Engine.VolumeEmpty(ctx, v.Name)
 			reported.Empty, req.Volumes = empty && unknown == nil, append(req.Volumes, reported)
 		}

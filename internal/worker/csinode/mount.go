@@ -76,7 +76,8 @@ func (n *Node) Mount(ctx context.Context, id string) (Mounted, error) {
 	case !clustervol.SameAttachment(v.recorded, a): // another node may have written to it since
 		err = n.unmount(ctx, v.recorded)
 	case v.inherited, n.disconnected(a): // after a reboot the mount is gone, but the driver may still remember it
-		if err = n.unmount(ctx, v.recorded); errors.Is(err, errInContainer) {
+		err = n.unmount(ctx, v.recorded)
+		if errors.Is(err, errInContainer) {
 			err = nil
 		}
 	}

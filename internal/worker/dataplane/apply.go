@@ -29,7 +29,8 @@ func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	d.changed = make(chan struct{})
 	d.publishAgain()
 	d.mu.Unlock()
-	if err = errors.Join(err, d.sweep(sweeps, ends...)); err != nil {
+	err = errors.Join(err, d.sweep(sweeps, ends...))
+	if err != nil {
 		d.metrics.failed.Inc()
 		d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "network update not programmed", slog.Uint64("version", u.GetVersion()), slog.Any("error", err))
 		return fmt.Errorf("program networks of version %d: %w", u.GetVersion(), err)

@@ -33,14 +33,16 @@ func connect(t *testing.T, from, at, to, port string) (client, server net.Conn) 
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	if client, err = dialIn(from, "tcp", at); err != nil {
+	client, err = dialIn(from, "tcp", at)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.Close() })
 	if err := client.(*net.TCPConn).SetKeepAlive(false); err != nil {
 		t.Fatal(err)
 	}
-	if server, err = listener.Accept(); err != nil {
+	server, err = listener.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = server.Close() })

@@ -224,17 +224,21 @@ func New(cfg Config) (*Dataplane, error) {
 	}
 	var err error
 	if d.names.Keeper == nil {
-		if d.names.Keeper, err = keeper.New(keeper.Config{Log: cfg.Log}); err != nil {
+		d.names.Keeper, err = keeper.New(keeper.Config{Log: cfg.Log})
+		if err != nil {
 			return nil, err
 		}
 	}
-	if d.metrics, err = newMetrics(cfg.Registerer, d.names, d.refusedPackets); err != nil {
+	d.metrics, err = newMetrics(cfg.Registerer, d.names, d.refusedPackets)
+	if err != nil {
 		return nil, err
 	}
-	if d.hostNS, err = netns.Get(); err != nil {
+	d.hostNS, err = netns.Get()
+	if err != nil {
 		return nil, fmt.Errorf("find network namespace: %w", err)
 	}
-	if d.host, err = netlink.NewHandleAt(d.hostNS, unix.NETLINK_ROUTE); err != nil {
+	d.host, err = netlink.NewHandleAt(d.hostNS, unix.NETLINK_ROUTE)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open netlink: %w", err), d.hostNS.Close())
 	}
 	d.mu.Lock() // metrics can already be scraped
@@ -311,7 +315,8 @@ func (d *Dataplane) recover() error {
 		d.state.Address = d.cfg.Address
 	case !d.state.Address.IsValid():
 		var err error
-		if d.state.Address, err = d.local.Claim(d.settings.Pools, d.settings.MTU); err != nil && !d.state.Address.IsValid() {
+		d.state.Address, err = d.local.Claim(d.settings.Pools, d.settings.MTU)
+		if err != nil && !d.state.Address.IsValid() {
 			return err
 		} else if err != nil { // tried again when a container needs it
 			d.cfg.Log.Warn("cannot create the local network", slog.Any("error", err))
@@ -464,7 +469,8 @@ func (d *Dataplane) lease(req runtime.SandboxRequest) (lease, error) {
 		}
 	case !l.Addr.IsValid():
 		var err error
-		if l.Addr, err = d.allocate(); err != nil {
+		l.Addr, err = d.allocate()
+		if err != nil {
 			return l, err
 		}
 	}
@@ -523,7 +529,8 @@ func (d *Dataplane) attach(id string, l lease) error {
 	}
 	err := d.join(id, l)
 	if err != nil { // our bridge or table may have been removed externally
-		if err = d.ensureBridge(&kernel.Report{Repair: true, Count: d.metrics.repairs.count}); err == nil {
+		err = d.ensureBridge(&kernel.Report{Repair: true, Count: d.metrics.repairs.count})
+		if err == nil {
 			err = d.join(id, l)
 		}
 	}

@@ -17,10 +17,12 @@ func (d *Dataplane) DialLoopback(ctx context.Context, pid int, port uint16) (c n
 		// With a literal address, the dialer creates its socket on the calling thread.
 		var dialer net.Dialer
 		var err4, err6 error
-		if c, err4 = dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port).String()); err4 == nil {
+		c, err4 = dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port).String())
+		if err4 == nil {
 			return nil
 		}
-		if c, err6 = dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(netip.IPv6Loopback(), port).String()); err6 == nil {
+		c, err6 = dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(netip.IPv6Loopback(), port).String())
+		if err6 == nil {
 			return nil
 		}
 		return err4

@@ -223,7 +223,8 @@ func TestEncryptedIngressCarriesFullPackets(t *testing.T) {
 		c, err := listen.Accept()
 		if err == nil {
 			_ = c.SetDeadline(time.Now().Add(30 * time.Second))
-			if _, err = io.CopyN(io.Discard, c, size); err == nil {
+			_, err = io.CopyN(io.Discard, c, size)
+			if err == nil {
 				_, err = c.Write(make([]byte, size))
 			}
 			_ = c.Close()

@@ -43,7 +43,8 @@ func (l *lab) tap(how string) *tap {
 		if err != nil {
 			return err
 		}
-		if tp.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0x0300); err != nil {
+		tp.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0x0300)
+		if err != nil {
 			return err
 		}
 		return unix.Bind(tp.fd, &unix.SockaddrLinklayer{Protocol: 0x0300, Ifindex: link.Attrs().Index})
@@ -154,7 +155,8 @@ func (n *labNode) counted(t *testing.T) map[netplan.SAID]xfrm.Counters {
 	defer x.Close()
 	out := map[netplan.SAID]xfrm.Counters{}
 	for id := range n.kernel(t).SAs {
-		if _, out[id], err = x.Look(id); err != nil {
+		_, out[id], err = x.Look(id)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

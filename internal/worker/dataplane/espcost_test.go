@@ -108,7 +108,8 @@ func stream(t *testing.T, from, to, addr string, d time.Duration) float64 {
 	}
 	for buf := make([]byte, 64<<10); time.Since(begin) < d; {
 		n, err := c.Write(buf)
-		if sent += int64(n); err != nil {
+		sent += int64(n)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -262,7 +262,8 @@ func echoOn(t *testing.T, family, path string, port int, name string) {
 	var p net.PacketConn
 	err := kernel.WithinPath(path, func(netns.NsHandle) (err error) {
 		var lc net.ListenConfig
-		if l, err = lc.Listen(t.Context(), "tcp"+family, fmt.Sprintf(":%d", port)); err != nil {
+		l, err = lc.Listen(t.Context(), "tcp"+family, fmt.Sprintf(":%d", port))
+		if err != nil {
 			return err
 		}
 		p, err = lc.ListenPacket(t.Context(), "udp"+family, fmt.Sprintf(":%d", port))

@@ -62,7 +62,8 @@ func (d *Dataplane) observeLeases() error {
 		return nil // no container was ever connected
 	}
 	if !d.state.Mesh.IsValid() {
-		if d.state.Mesh, err = d.observeHop(); err != nil {
+		d.state.Mesh, err = d.observeHop()
+		if err != nil {
 			return err
 		}
 	}

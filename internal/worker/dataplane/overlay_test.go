@@ -134,7 +134,8 @@ func TestExternalNamesAreForwarded(t *testing.T) {
 	handler := dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		m := new(dns.Msg).SetReply(q)
 		_, udp := w.RemoteAddr().(*net.UDPAddr)
-		if m.Truncated = udp && q.Question[0].Name == "long.example."; !m.Truncated {
+		m.Truncated = udp && q.Question[0].Name == "long.example."
+		if !m.Truncated {
 			m.Answer = append(m.Answer,
 				&dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(192, 0, 2, 99)})
 		}
@@ -145,7 +146,8 @@ func TestExternalNamesAreForwarded(t *testing.T) {
 	err := kernel.WithinPath(web1, func(netns.NsHandle) (err error) {
 		var lc net.ListenConfig
 		// A DNS server in a container: its port 53 is free.
-		if packets, err = lc.ListenPacket(t.Context(), "udp4", ":53"); err != nil {
+		packets, err = lc.ListenPacket(t.Context(), "udp4", ":53")
+		if err != nil {
 			return err
 		}
 		stream, err = lc.Listen(t.Context(), "tcp4", ":53")
@@ -294,7 +296,8 @@ func packetSocket(t *testing.T, path, name string) (fd int) {
 		if err != nil {
 			return err
 		}
-		if fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0x0300); err != nil {
+		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0x0300)
+		if err != nil {
 			return err
 		}
 		t.Cleanup(func() { _ = unix.Close(fd) })
@@ -453,7 +456,8 @@ func TestUDPClientFollowsBackends(t *testing.T) {
 		var err error
 		for range 2 { // an old refusal may come first
 			var name string
-			if name, _, err = whoOver(c); name == "web.1" {
+			name, _, err = whoOver(c)
+			if name == "web.1" {
 				return
 			}
 		}

@@ -124,7 +124,8 @@ func recordPeers(ns netns.NsHandle, subnets []netip.Prefix, list func(add func(n
 			peers[a] = true
 		}
 	})
-	if err = errors.Join(append(errs, err)...); err != nil {
+	err = errors.Join(append(errs, err)...)
+	if err != nil {
 		return err
 	}
 	c, err := nft.Open(ns)

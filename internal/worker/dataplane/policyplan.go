@@ -111,7 +111,8 @@ func (d *Dataplane) fastPorts() []fastpath.Port {
 		if n == nil || localnet.IsLocal(n) || n.GetEncrypted() {
 			return
 		}
-		if p.Segment = d.overlaySwitch.Links[netplan.VNI(n, p.Addr)]; p.Segment != (kernel.Segment{}) {
+		p.Segment = d.overlaySwitch.Links[netplan.VNI(n, p.Addr)]
+		if p.Segment != (kernel.Segment{}) {
 			out = append(out, p)
 			guarded[p.Segment] = guarded[p.Segment] || p.Guard != nil
 			repliesOnly[p.Segment] = repliesOnly[p.Segment] || p.Guard != nil && p.Guard.RepliesOnly

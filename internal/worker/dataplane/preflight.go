@@ -92,11 +92,13 @@ func evaluateFirewalls(dir string) (*firewall.Others, error) {
 	}
 	host := &kernel.Space{}
 	var err error
-	if host.NS, err = netns.Get(); err != nil {
+	host.NS, err = netns.Get()
+	if err != nil {
 		return nil, err
 	}
 	defer host.NS.Close() //nolint:errcheck // read-only
-	if host.Handle, err = netlink.NewHandleAt(host.NS, unix.NETLINK_ROUTE); err != nil {
+	host.Handle, err = netlink.NewHandleAt(host.NS, unix.NETLINK_ROUTE)
+	if err != nil {
 		return nil, err
 	}
 	defer host.Handle.Close()

@@ -125,7 +125,8 @@ func (d *Dataplane) probePath(f *kernel.Switch, networks []*skepv1.OverlayNetwor
 	if path.Peers == nil {
 		path.Peers = d.probePeers(networks, mtus)
 	}
-	if d.probed[key] = path.Peers; len(path.Peers) == 0 {
+	d.probed[key] = path.Peers
+	if len(path.Peers) == 0 {
 		return path, nil
 	}
 	t := d.transport(n)

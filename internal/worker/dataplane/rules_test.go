@@ -55,7 +55,8 @@ func TestRuleSets(t *testing.T) {
 	for host, node := range map[int]string{3: n.id, 4: "node2"} {
 		for segment, network := range []string{"ingress", "n1"} {
 			e := dual(n, network, "web."+node, "s1", segment, host)
-			if e.NodeId = node; node != n.id {
+			e.NodeId = node
+			if node != n.id {
 				e.NodeAddr = "192.0.2.2"
 			}
 			u.Endpoints = append(u.Endpoints, e)

@@ -132,7 +132,8 @@ func ownNames(id string, l lease, o runtime.OverlayRequest) []string {
 	}
 	names := append([]string{id, id[:min(12, len(id))]}, o.Aliases...)
 	for _, n := range []string{l.Name, l.Hostname} {
-		if n = strings.TrimPrefix(n, "/"); n != "" {
+		n = strings.TrimPrefix(n, "/")
+		if n != "" {
 			names = append(names, n)
 		}
 	}
@@ -181,7 +182,8 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 	}
 	errs = append(errs, d.ensureLocalLink(h, s, x), d.ensureSource(ns, h, s, x), d.ensureArrivals(ns, s, x))
 	if s.dns == nil && s.id != routerSandbox && x.Add(kernel.KindNames, "container %.12s: its DNS resolver is not running", s.id) {
-		if s.dns, err = d.listen(ns, s); err != nil {
+		s.dns, err = d.listen(ns, s)
+		if err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -248,7 +250,8 @@ func (d *Dataplane) ensurePort(p *port, in *kernel.Space, n *skepv1.OverlayNetwo
 		if err := d.localNets.AddInterface(in, p.overlay, portName(p.id, n.GetId()), p.name); err != nil {
 			return err
 		}
-		if link, err = in.Handle.LinkByName(p.name); err != nil {
+		link, err = in.Handle.LinkByName(p.name)
+		if err != nil {
 			return fmt.Errorf("find %s: %w", p.name, err)
 		}
 		if err := setUpInterface(in.NS, n.GetName(), p.name, p.overlay.EndpointOptions); err != nil {
@@ -285,10 +288,12 @@ func (p *port) ensure(f *kernel.Switch, ns netns.NsHandle, h *netlink.Handle, x 
 		if !x.Add(kernel.KindLink, "%s: link is missing", what) {
 			return nil
 		}
-		if link, err = p.make(f, ns, bridge.Bridge, link); err != nil {
+		link, err = p.make(f, ns, bridge.Bridge, link)
+		if err != nil {
 			return err
 		}
-		if eth, err = h.LinkByName(p.name); err != nil {
+		eth, err = h.LinkByName(p.name)
+		if err != nil {
 			return fmt.Errorf("find %s: %w", p.name, err)
 		}
 	}

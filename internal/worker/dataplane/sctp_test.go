@@ -69,7 +69,8 @@ func dialSCTP(path, to string) (net.Conn, error) {
 			return !errors.Is(failed, unix.EINPROGRESS)
 		}
 		code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
-		if failed = err; err == nil && code != 0 {
+		failed = err
+		if err == nil && code != 0 {
 			failed = unix.Errno(code)
 		}
 		return true

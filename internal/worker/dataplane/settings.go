@@ -43,7 +43,8 @@ func (d *Dataplane) separates(networkID string) bool {
 func (d *Dataplane) withHostBinding(req runtime.SandboxRequest, had []runtime.PortBinding) []runtime.PortBinding {
 	var binding netip.Addr
 	for _, o := range req.Overlays {
-		if binding, _ = netip.ParseAddr(d.localNets.Option(o.NetworkID, netspec.HostBindingOption)); binding.IsValid() {
+		binding, _ = netip.ParseAddr(d.localNets.Option(o.NetworkID, netspec.HostBindingOption))
+		if binding.IsValid() {
 			break
 		}
 	}

@@ -115,7 +115,8 @@ func (g *Gossip) open(ctx context.Context, w desiredState) (*cluster, error) {
 		return nil, fmt.Errorf("start gossip: %w", err)
 	}
 	cfg.Transport = tr
-	if c.list, err = memberlist.Create(cfg); err != nil {
+	c.list, err = memberlist.Create(cfg)
+	if err != nil {
 		end()
 		return nil, errors.Join(fmt.Errorf("start gossip: %w", err), tr.Shutdown())
 	}

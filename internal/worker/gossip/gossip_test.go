@@ -375,7 +375,8 @@ func TestSyncRequestFromUnknownNode(t *testing.T) {
 		cfg := memberlist.DefaultLANConfig()
 		cfg.Name, cfg.Transport, cfg.Delegate, cfg.Logger = "newcomer", tr, ear, log.New(io.Discard, "", 0)
 		cfg.AdvertiseAddr, cfg.AdvertisePort = "10.0.0.9", Port
-		if cfg.Keyring, err = memberlist.NewKeyring([][]byte{testKeys(1)[1].Key}, testKeys(1)[1].Key); err != nil {
+		cfg.Keyring, err = memberlist.NewKeyring([][]byte{testKeys(1)[1].Key}, testKeys(1)[1].Key)
+		if err != nil {
 			t.Fatal(err)
 		}
 		list, err := memberlist.Create(cfg)

@@ -123,7 +123,8 @@ func (t *transport) admit(addr net.Addr) (free func(), ok bool) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.all--
-		if t.from[from]--; t.from[from] == 0 {
+		t.from[from]--
+		if t.from[from] == 0 {
 			delete(t.from, from)
 		}
 	}, true

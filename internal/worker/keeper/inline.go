@@ -50,7 +50,8 @@ func (c *inlineConn) ReadFrom(buf []byte) (int, net.Addr, error) {
 		if errno != 0 {
 			return 0, nil, &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("recvfrom", errno)}
 		}
-		if response = c.r.respond(buf[:n], c.out); response == nil {
+		response = c.r.respond(buf[:n], c.out)
+		if response == nil {
 			return n, net.UDPAddrFromAddrPort(from.AddrPort()), nil
 		}
 		_ = raw.Write(send) // the client is gone or will retry

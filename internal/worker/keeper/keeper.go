@@ -69,11 +69,13 @@ func New(cfg Config) (*Keeper, error) {
 		cfg: cfg, work: make(chan struct{}, 1), sandboxes: map[string]*held{}, leases: map[string]time.Duration{}, linked: make(chan struct{}),
 	}
 	var err error
-	if k.space, err = ownSpace(); err != nil {
+	k.space, err = ownSpace()
+	if err != nil {
 		return nil, err
 	}
 	if len(cfg.Program) == 0 {
-		if k.here, err = newServer(k.space, cfg.Log); err != nil {
+		k.here, err = newServer(k.space, cfg.Log)
+		if err != nil {
 			return nil, errors.Join(err, unix.Close(k.space))
 		}
 		return k, nil

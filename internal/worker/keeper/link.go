@@ -153,7 +153,8 @@ func (k *Keeper) serve(ctx context.Context) error {
 	k.found = nil
 	c := old
 	if old == nil || !detached.Runs(old, k.cfg.Program[0]) {
-		if c, err = k.start(ctx); err != nil {
+		c, err = k.start(ctx)
+		if err != nil {
 			if old == nil {
 				return err
 			}

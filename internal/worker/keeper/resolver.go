@@ -48,7 +48,8 @@ func (r *resolver) start() error {
 	r.space = -1
 	if len(r.Servers) > 0 {
 		var err error
-		if r.space, err = spaceOf(r.sockets.udp); err != nil {
+		r.space, err = spaceOf(r.sockets.udp)
+		if err != nil {
 			return errors.Join(err, r.sockets.close())
 		}
 	}
@@ -56,7 +57,8 @@ func (r *resolver) start() error {
 	if err != nil {
 		return errors.Join(err, r.sockets.close())
 	}
-	if r.listener, err = adopt(r.sockets.tcp, net.FileListener); err != nil {
+	r.listener, err = adopt(r.sockets.tcp, net.FileListener)
+	if err != nil {
 		return errors.Join(err, packets.Close(), r.sockets.close())
 	}
 	if udp, ok := packets.(*net.UDPConn); ok {

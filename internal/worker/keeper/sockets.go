@@ -37,16 +37,20 @@ func openSockets(at netip.Addr) (s sockets, err error) {
 		}
 	}()
 	addr := &unix.SockaddrInet4{Addr: at.As4()}
-	if s.udp, err = unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|flags, 0); err != nil {
+	s.udp, err = unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|flags, 0)
+	if err != nil {
 		return s, err
 	}
-	if err = unix.Bind(s.udp, addr); err != nil {
+	err = unix.Bind(s.udp, addr)
+	if err != nil {
 		return s, err
 	}
-	if s.tcp, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|flags, 0); err != nil {
+	s.tcp, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|flags, 0)
+	if err != nil {
 		return s, err
 	}
-	if err = unix.Bind(s.tcp, addr); err != nil {
+	err = unix.Bind(s.tcp, addr)
+	if err != nil {
 		return s, err
 	}
 	return s, unix.Listen(s.tcp, unix.SOMAXCONN)

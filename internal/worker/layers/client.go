@@ -100,7 +100,8 @@ func (c *Client) connect(ctx context.Context, source *skepv1.LayerSource) (*grpc
 	case err == nil:
 		c.unreachable, c.pauses, c.pausedUntil = 0, 0, time.Time{}
 	case ctx.Err() == nil && !time.Now().Before(c.pausedUntil):
-		if c.unreachable++; c.unreachable < pauseAfter {
+		c.unreachable++
+		if c.unreachable < pauseAfter {
 			break
 		}
 		c.pauses++

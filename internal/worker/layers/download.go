@@ -57,7 +57,8 @@ func (d *download) open() (err error) {
 			d.r, err = d.origin(d.offset)
 			break
 		}
-		if d.r, err = d.openNode(source); err == nil {
+		d.r, err = d.openNode(source)
+		if err == nil {
 			break
 		}
 		d.fail(err)
@@ -98,7 +99,8 @@ func (d *download) openNode(source *skepv1.LayerSource) (io.ReadCloser, error) {
 			return nil, errStalled
 		}
 		left -= time.Since(begin)
-		if bytes += len(part.GetData()); bytes >= minProgress {
+		bytes += len(part.GetData())
+		if bytes >= minProgress {
 			left, bytes = timeout, 0
 		}
 		return part, err

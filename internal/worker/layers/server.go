@@ -39,7 +39,8 @@ func (s *Server) Offer(o *skepv1.LayerOffer) (withdraw func()) {
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.offers[key]--; s.offers[key] == 0 {
+		s.offers[key]--
+		if s.offers[key] == 0 {
 			delete(s.offers, key)
 		}
 	}

@@ -16,7 +16,8 @@ func TestClosedConnectionIsTransient(t *testing.T) {
 	for parts := range 2 {
 		sent := 0
 		_, r, err := layers.Receive(func() (*skepv1.ImageFilePart, error) {
-			if sent++; sent > parts {
+			sent++
+			if sent > parts {
 				return nil, status.Error(codes.Canceled, "grpc: the client connection is closing")
 			}
 			return &skepv1.ImageFilePart{Size: 10}, nil

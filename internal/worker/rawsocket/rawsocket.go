@@ -70,7 +70,8 @@ func (c *Caller) Send(fd uintptr, p []byte, to *Address) (int, syscall.Errno) {
 }
 
 func (c *Caller) count() {
-	if c.calls++; c.calls%wakeEvery == 0 {
+	c.calls++
+	if c.calls%wakeEvery == 0 {
 		WakeScheduler()
 	}
 }

@@ -166,7 +166,8 @@ func (r *Router) AccessLog(ctx context.Context, serviceID string, o runtime.LogO
 	options := jsonlog.Options{Tail: o.Tail}
 	if o.Follow {
 		var err error
-		if options.Follow, err = r.logs.await(ctx, serviceID); err != nil {
+		options.Follow, err = r.logs.await(ctx, serviceID)
+		if err != nil {
 			return err
 		}
 	}

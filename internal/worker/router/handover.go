@@ -23,7 +23,8 @@ func (r *Router) takeHandover(h proxy.Handover, files []int) {
 	}
 	file := os.NewFile(uintptr(files[0]), "client")
 	c, err := net.FileConn(file)
-	if _ = file.Close(); err != nil {
+	_ = file.Close()
+	if err != nil {
 		return
 	}
 	select {

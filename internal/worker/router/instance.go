@@ -80,7 +80,8 @@ func (i *instance) read(observe func(*companion.Status), take func(proxy.Handove
 	for {
 		var r reply
 		var err error
-		if r.files, err = detached.Receive(i.conn, &r.Status); err != nil {
+		r.files, err = detached.Receive(i.conn, &r.Status)
+		if err != nil {
 			return
 		}
 		if r.Handover != nil {

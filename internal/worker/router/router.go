@@ -206,7 +206,8 @@ func (r *Router) refresh() {
 // replace sets a sorted list of IDs, and closes and replaces its channel if that changes the list.
 func replace(list *[]string, changed *chan struct{}, ids []string) {
 	slices.Sort(ids)
-	if ids = slices.Compact(ids); !slices.Equal(ids, *list) {
+	ids = slices.Compact(ids)
+	if !slices.Equal(ids, *list) {
 		*list = ids
 		close(*changed)
 		*changed = make(chan struct{})

@@ -208,7 +208,8 @@ func (s *supervisor) merge(ctx context.Context, u *skepv1.RouterUpdate) []proxy.
 func (s *supervisor) connect(ctx context.Context) *proxy.Settings {
 	s.cfg.Network.SetRouterPorts(s.settings)
 	joined, err := s.cfg.Network.AttachRouter(ctx, convertLinks(s.settings.GetLinks()))
-	if s.linkFault = nil; err != nil {
+	s.linkFault = nil
+	if err != nil {
 		s.linkFault = fmt.Errorf("%w; `skep net check` examines this node's networks", err)
 	}
 	return new(convertSettings(s.settings, joined))
@@ -299,7 +300,8 @@ func (s *supervisor) ensureProcess(ctx context.Context) {
 	} else {
 		err = s.start(ctx, found[0])
 	}
-	if s.startFault = err; err != nil {
+	s.startFault = err
+	if err != nil {
 		s.nextStart = time.Now().Add(s.starts.Next())
 	} else if old != nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "replaced skep-router; the previous process finishes its connections")

@@ -42,7 +42,8 @@ func Pin(scratch string, f *os.File) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if path = filepath.Join(scratch, rand.Text()); info.IsDir() {
+	path = filepath.Join(scratch, rand.Text())
+	if info.IsDir() {
 		err = os.Mkdir(path, 0o700)
 	} else {
 		err = os.WriteFile(path, nil, 0o600)
@@ -50,7 +51,8 @@ func Pin(scratch string, f *os.File) (path string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("create mount point: %w", err)
 	}
-	if err = unix.Mount(Proc(int(f.Fd())), path, "", unix.MS_BIND|unix.MS_REC, ""); err == nil {
+	err = unix.Mount(Proc(int(f.Fd())), path, "", unix.MS_BIND|unix.MS_REC, "")
+	if err == nil {
 		err = unix.Mount("", path, "", unix.MS_SLAVE|unix.MS_REC, "") // or Unpin would unmount the originals below it
 	}
 	if err != nil {

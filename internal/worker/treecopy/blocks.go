@@ -26,7 +26,8 @@ func (f *file) readBlocks(ctx context.Context, first uint64, buf []byte, take fu
 
 	start, end := int64(0), int64(first)*volumecall.BlockSize // the next range of data
 	advance := func() (err error) {
-		if start, err = in.Seek(end, unix.SEEK_DATA); err == nil {
+		start, err = in.Seek(end, unix.SEEK_DATA)
+		if err == nil {
 			end, err = in.Seek(start, unix.SEEK_HOLE)
 		}
 		if errors.Is(err, unix.ENXIO) {
@@ -50,7 +51,8 @@ func (f *file) readBlocks(ctx context.Context, first uint64, buf []byte, take fu
 			}
 			covered = min(end, limit)
 			extents = append(extents, uint32(start-base), uint32(covered-start))
-			if start = covered; start == end {
+			start = covered
+			if start == end {
 				err = advance()
 			}
 		}

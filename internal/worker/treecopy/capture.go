@@ -55,7 +55,8 @@ func (s *Sender) Capture(ctx context.Context, dir string, reserve uint64) error 
 		return err
 	}
 	s.captured = f
-	if s.failure = os.Remove(f.Name()); s.failure == nil {
+	s.failure = os.Remove(f.Name())
+	if s.failure == nil {
 		s.failure = s.writeChanges(ctx, volumecall.New(reservingFile{f, reserve}), s.walkChanged)
 	}
 	return s.failure

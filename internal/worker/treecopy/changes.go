@@ -119,7 +119,8 @@ func (s *scan) entries(ctx context.Context, fd int, names []string, dir string, 
 			err := ctx.Err()
 			for i := 0; err == nil && i < len(batch); i++ {
 				at := path.Join(dir, batch[i])
-				if err = s.entry(ctx, fd, batch[i], at, depth); errors.Is(err, unix.ENOENT) {
+				err = s.entry(ctx, fd, batch[i], at, depth)
+				if errors.Is(err, unix.ENOENT) {
 					err = s.add(at)
 				}
 			}

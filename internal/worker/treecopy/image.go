@@ -133,7 +133,8 @@ func (m *Image) copyTree(ctx context.Context, t *imageTree, changed map[string]b
 		if slices.Contains(t.Except, f.Path) {
 			return fs.SkipDir
 		}
-		if m.used.Entries++; m.used.Entries > m.room.Entries {
+		m.used.Entries++
+		if m.used.Entries > m.room.Entries {
 			return errChanged
 		}
 		to := filepath.Join(t.copy, f.Path)
@@ -283,10 +284,12 @@ func (t *imageTree) mount() error {
 		if err != nil {
 			return fmt.Errorf("open %q: %w", path, err)
 		}
-		if err = checkInode(fd, want); err == nil {
+		err = checkInode(fd, want)
+		if err == nil {
 			err = unix.Mount(safepath.Proc(fd), filepath.Join(t.copy, path), "", unix.MS_BIND|unix.MS_REC, "")
 		}
-		if err = errors.Join(err, unix.Close(fd)); err != nil {
+		err = errors.Join(err, unix.Close(fd))
+		if err != nil {
 			return fmt.Errorf("mount %q: %w", path, err)
 		}
 	}

@@ -35,7 +35,8 @@ func (m *Image) Prepare(ctx context.Context) (_ time.Duration, err error) {
 	for _, t := range m.trees {
 		roots, trees = append(roots, t.Root), append(trees, t.Tree)
 	}
-	if m.settled, err = NewCheckpoint(roots...); err != nil {
+	m.settled, err = NewCheckpoint(roots...)
+	if err != nil {
 		return 0, err
 	}
 	p := preparation{Image: m}

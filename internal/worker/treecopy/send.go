@@ -92,7 +92,8 @@ func (s *Sender) sendChanges(ctx context.Context, conn *volumecall.Conn) (err er
 	if err := s.check(); err != nil {
 		return err
 	}
-	if s.checkpoint, err = NewCheckpoint(s.dir); err != nil {
+	s.checkpoint, err = NewCheckpoint(s.dir)
+	if err != nil {
 		return err
 	}
 	if err := s.writeChanges(ctx, conn, walk); err != nil {

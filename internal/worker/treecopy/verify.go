@@ -128,7 +128,8 @@ func (v *verifier) open(at string) (fd int, err error) {
 	if dir := path.Dir(at); v.parent == nil || v.parentPath != dir {
 		_ = v.parent.Close() // only a handle, and may be nil
 		v.parentPath = dir
-		if v.parent, err = v.root.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {
+		v.parent, err = v.root.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -166,7 +167,8 @@ func (v *verifier) reportUnlisted(dir *file) error {
 		if _, listed := v.manifest.find(at); listed {
 			continue
 		}
-		if v.stopped = v.Damaged(at); v.stopped != nil {
+		v.stopped = v.Damaged(at)
+		if v.stopped != nil {
 			return v.stopped
 		}
 	}

@@ -37,7 +37,8 @@ func withLinks(visit func(*file) error) func(*safepath.Entry) error {
 	return func(e *safepath.Entry) error {
 		f := &file{Entry: e}
 		if key := (inode{f.Stat.Dev, f.Stat.Ino}); !f.Is(unix.S_IFDIR) && f.Stat.Nlink > 1 {
-			if f.link = first[key]; f.link == "" {
+			f.link = first[key]
+			if f.link == "" {
 				first[key] = f.Path
 			}
 		}

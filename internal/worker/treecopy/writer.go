@@ -56,7 +56,8 @@ func (w *writer) parentOf(at string) (fd int, name string, err error) {
 	}
 	if w.parent == nil || w.parentPath != dir {
 		_ = w.parent.Close() // only a handle, and may be nil
-		if w.parent, err = w.root.Open(dir); err != nil {
+		w.parent, err = w.root.Open(dir)
+		if err != nil {
 			return 0, "", err
 		}
 		w.parentPath = dir
@@ -190,7 +191,8 @@ func (w *writer) writeBlock(conn *volumecall.Conn, m *skepv1.TreeMessage) error 
 		return nil
 	}
 	e.setBlock(block{m.GetBlock(), hash(data)})
-	if w.written++; w.written%flushBlocks != 0 {
+	w.written++
+	if w.written%flushBlocks != 0 {
 		return nil
 	}
 	if err := w.flushing.Wait(); err != nil {
@@ -216,7 +218,8 @@ func (w *writer) finishFile() error {
 		return nil
 	}
 	err := errors.Join(w.flushing.Wait(), setAttributes(int(w.file.Fd()), w.index[w.filePath].attrs), w.file.Close())
-	if w.file = nil; err != nil {
+	w.file = nil
+	if err != nil {
 		return fmt.Errorf("write %q: %w", w.filePath, err)
 	}
 	return nil

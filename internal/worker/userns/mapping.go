@@ -43,7 +43,8 @@ func (m Mapping) ToContainer(hostUID, hostGID int) (uid, gid int) {
 		return hostUID, hostGID
 	}
 	shift := func(id int, first uint32) int {
-		if id -= int(first); id < 0 || id >= int(m.Size) {
+		id -= int(first)
+		if id < 0 || id >= int(m.Size) {
 			return overflowID
 		}
 		return id

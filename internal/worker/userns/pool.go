@@ -187,7 +187,8 @@ func (p *Pool) subordinate() (uids, gids []user.SubID, err error) {
 		}
 		return entries, nil
 	}
-	if uids, err = read("subuid"); err != nil {
+	uids, err = read("subuid")
+	if err != nil {
 		return nil, nil, err
 	}
 	gids, err = read("subgid")

@@ -79,7 +79,8 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	}
 	b.claim(earlier)
 	if order.GetRepair() {
-		if b.fresh, err = c.repo.Repair(ctx); err != nil {
+		b.fresh, err = c.repo.Repair(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -107,7 +108,8 @@ func (b *backup) makeBackup(ctx context.Context, earlier []backups.Snapshot) (al
 		err = b.withHooks(ctx, b.dump)
 	} else {
 		b.tagPlaces()
-		if all, err = b.storeSmall(ctx, earlier); !errors.Is(err, errNoImage) {
+		all, err = b.storeSmall(ctx, earlier)
+		if !errors.Is(err, errNoImage) {
 			return all, err
 		}
 		err = b.copyFiles(ctx, earlier)
@@ -151,7 +153,8 @@ func (b *backup) finalTags(ctx context.Context) ([]string, error) {
 func (b *backup) findVolumes(ctx context.Context) (err error) {
 	b.source.Paths, b.source.Exclude = nil, nil
 	for _, v := range b.order.GetVolumes() {
-		if b.volumesDir, err = b.Engine.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
+		b.volumesDir, err = b.Engine.VolumeDir(ctx, v.GetName(), v.GetOldId())
+		if err != nil {
 			return err
 		}
 		// restic would store a link to another disk instead of the data.
@@ -260,7 +263,8 @@ func (b *backup) touch(ctx context.Context, since treecopy.Checkpoint) (touched 
 	err = b.withStaged(func(dirs []string) error {
 		for _, dir := range dirs {
 			some, err := since.Touch(ctx, dir)
-			if touched = touched || some; err != nil {
+			touched = touched || some
+			if err != nil {
 				return err
 			}
 		}

@@ -59,7 +59,8 @@ func (c *Call) locate(d *skepv1.RestoredDirectory, targets []string) (*destinati
 			d.GetPath(), to.path)
 	}
 	var err error
-	if to.mounts, err = mountsBelow(to.path); err != nil {
+	to.mounts, err = mountsBelow(to.path)
+	if err != nil {
 		return nil, err
 	}
 	for _, point := range to.mounts {

@@ -98,7 +98,8 @@ func (b *backup) prepareImage(
 		}
 		since, size = checkpoint.Earlier(age), wider
 	}
-	if image, err = since.NewImage(dir, room, trees); err != nil || size.Bytes < minPrepared {
+	image, err = since.NewImage(dir, room, trees)
+	if err != nil || size.Bytes < minPrepared {
 		return image, 0, err
 	}
 	err = b.read(func() (err error) {

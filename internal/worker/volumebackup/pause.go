@@ -91,7 +91,8 @@ func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
 	var passes []time.Duration
 	for len(passes) < shortPauses {
 		var took time.Duration
-		if took, err = b.shortPause(ctx, first, len(passes) > 0); !errors.Is(err, errOutdated) {
+		took, err = b.shortPause(ctx, first, len(passes) > 0)
+		if !errors.Is(err, errOutdated) {
 			break
 		}
 		passes = append(passes, took)
@@ -179,7 +180,8 @@ func (b *backup) pause(ctx context.Context, limit time.Duration, read func(conte
 		failure = read(ctx)
 		return failure
 	})
-	if b.paused = max(b.paused, paused); !errors.Is(err, quiesce.ErrLimit) {
+	b.paused = max(b.paused, paused)
+	if !errors.Is(err, quiesce.ErrLimit) {
 		return err
 	}
 	what := fmt.Sprintf("the changed files were not read within %s of pausing, so the service has resumed", limit)

@@ -81,7 +81,8 @@ func (c *Call) inspect(ctx context.Context, order *skepv1.PlaceOrder, measure bo
 		p.report.Omission = skepv1.PlaceReport_NETWORK
 		return p, nil
 	case isDirectory:
-		if p.report.Mounts, err = mountsBelow(p.path); err != nil {
+		p.report.Mounts, err = mountsBelow(p.path)
+		if err != nil {
 			return p, err
 		}
 	}

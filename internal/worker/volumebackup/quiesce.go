@@ -72,7 +72,8 @@ func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (
 		}
 		return err
 	}
-	if err = run(ctx, volumespec.BackupBeforeLabel, b.config.Before); err == nil {
+	err = run(ctx, volumespec.BackupBeforeLabel, b.config.Before)
+	if err == nil {
 		err = f(ctx)
 	}
 	if now, _ := b.ownContainer(ctx); err == nil && now != id { // after an error, that counts as a change

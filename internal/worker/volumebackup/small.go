@@ -39,7 +39,8 @@ func (b *backup) storeSmall(ctx context.Context, earlier []backups.Snapshot) ([]
 	}
 	made := backups.Snapshot{Time: time.Now()}
 	b.size = uint64(image.Bytes())
-	if made.Tags, err = b.finalTags(ctx); err != nil {
+	made.Tags, err = b.finalTags(ctx)
+	if err != nil {
 		return nil, err
 	}
 	source := b.source
@@ -55,7 +56,8 @@ func (b *backup) storeSmall(ctx context.Context, earlier []backups.Snapshot) ([]
 	if failure != nil {
 		return nil, failure
 	}
-	if made.ID = b.repo.FullID(stored); made.ID == "" {
+	made.ID = b.repo.FullID(stored)
+	if made.ID == "" {
 		return b.repo.Snapshots(ctx)
 	}
 	return append(slices.Clone(earlier), made), nil

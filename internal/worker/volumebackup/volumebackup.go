@@ -55,7 +55,8 @@ type Call struct {
 // Open prepares a call. Close ends it.
 func (c *Call) Open(ctx context.Context, spec *skepv1.BackupRepository) (err error) {
 	c.location = spec.GetLocation()
-	if c.work, err = c.Engine.Scratch(); err == nil {
+	c.work, err = c.Engine.Scratch()
+	if err == nil {
 		c.repo, err = restic.Open(ctx, spec, c.work)
 	}
 	return err

@@ -38,7 +38,8 @@ func Push(
 	relay := &volumecall.Relay{From: volumecall.New(ours), To: to}
 	for err = leader.Send(new(skepv1.VolumeReply)); err == nil; {
 		call := new(skepv1.VolumeCall)
-		if err = leader.Receive(call); errors.Is(err, io.EOF) {
+		err = leader.Receive(call)
+		if errors.Is(err, io.EOF) {
 			return nil
 		} else if err == nil {
 			err = round(ctx, leader, relay, call.GetRate())
@@ -66,7 +67,8 @@ func connect(ctx context.Context, peer grpc.ClientConnInterface, ticket string) 
 func round(ctx context.Context, leader *volumecall.Conn, relay *volumecall.Relay, rate uint64) error {
 	reply, reported := new(skepv1.VolumeReply), time.Now()
 	err := relay.Round(ctx, rate, func(bytes uint64) error {
-		if reply.Copied += bytes; time.Since(reported) < progressInterval {
+		reply.Copied += bytes
+		if time.Since(reported) < progressInterval {
 			return nil
 		}
 		defer func() { reply.Copied, reported = 0, time.Now() }()

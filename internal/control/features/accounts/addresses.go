@@ -60,7 +60,8 @@ func portOfUsers(s *store.Snapshot) uint32 {
 			if c.GetPort() == 0 { // a link
 				continue
 			}
-			if uses[c.GetPort()]++; uses[c.GetPort()] > uses[best] {
+			uses[c.GetPort()]++
+			if uses[c.GetPort()] > uses[best] {
 				best = c.GetPort()
 			}
 		}

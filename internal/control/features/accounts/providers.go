@@ -27,7 +27,8 @@ func (o *Server) ListProviders(ctx context.Context, req *skepv1.ListProvidersReq
 		if req.GetCheck() {
 			checks.Go(func() {
 				var err error
-				if info.Warnings, err = idp.Check(ctx, p); err != nil {
+				info.Warnings, err = idp.Check(ctx, p)
+				if err != nil {
 					info.Error = err.Error()
 				}
 			})

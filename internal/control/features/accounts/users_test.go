@@ -138,7 +138,8 @@ func TestUserLifecycle(t *testing.T) {
 
 	// Certificates add up to ten, until they are revoked.
 	for range 11 {
-		if made, err = o.RenewUser(ctx, &skepv1.RenewUserRequest{Name: "alice", Certificate: certificateRequest(t, quarter)}); err != nil {
+		made, err = o.RenewUser(ctx, &skepv1.RenewUserRequest{Name: "alice", Certificate: certificateRequest(t, quarter)})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -156,7 +157,8 @@ func TestUserLifecycle(t *testing.T) {
 		t.Errorf("%v, %v", carol, err)
 	}
 	req.Manager = "192.0.2.8"
-	if carol, err = o.RenewUser(ctx, &skepv1.RenewUserRequest{Name: "carol", Certificate: req}); err != nil ||
+	carol, err = o.RenewUser(ctx, &skepv1.RenewUserRequest{Name: "carol", Certificate: req})
+	if err != nil ||
 		carol.GetInfo().GetHost() != "192.0.2.8" {
 		t.Errorf("the manager of before may be gone: %v, %v", carol, err)
 	}

@@ -78,10 +78,12 @@ func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
 			p.Defaults = slices.Delete(p.GetDefaults(), i, i+1)
 		}
 		h, _ := containeropt.ReadHardening(entry.GetValues()) // validated when stored
-		if h, err = h.Without(req.GetRemove()); err != nil {
+		h, err = h.Without(req.GetRemove())
+		if err != nil {
 			return err
 		}
-		if entry.Values = h.With(added).Values(); warn != req.GetWarn() {
+		entry.Values = h.With(added).Values()
+		if warn != req.GetWarn() {
 			entry.Values = slices.DeleteFunc(h.Values(), func(v string) bool { return warn && slices.Contains(added.Values(), v) })
 		}
 		if len(entry.GetValues()) > 0 {

@@ -76,7 +76,8 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 	case r.GetPaused():
 		return model.Errorf(model.Precondition, "stack %s is paused: run `skep git resume %[1]s` first", req.GetStack())
 	}
-	if r.Sync++; req.GetAction() == skepv1.ControlGitRequest_FORCE {
+	r.Sync++
+	if req.GetAction() == skepv1.ControlGitRequest_FORCE {
 		r.ForcedSync = r.GetSync()
 	}
 	if req.GetSkipBackup() {

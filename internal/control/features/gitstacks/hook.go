@@ -28,7 +28,8 @@ func (o *Server) SetGitHook(ctx context.Context, req *skepv1.SetGitHookRequest) 
 			return notFound(stack)
 		}
 		if req.GetDigest() != "" {
-			if resp, err = describeHook(tx.Snapshot(), r); err != nil {
+			resp, err = describeHook(tx.Snapshot(), r)
+			if err != nil {
 				return err
 			}
 		}

@@ -54,7 +54,8 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 			changes[c.Host] = certs.View.Request
 		}
 	}
-	if s, err = h.editAll(ctx, s, changes); err != nil {
+	s, err = h.editAll(ctx, s, changes)
+	if err != nil {
 		return nil, err
 	}
 	resp := new(skepv1.RenewCertificatesResponse)
@@ -68,14 +69,15 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 // no stack, so they are written without the scope that selected them.
 func (h *Server) editAll(ctx context.Context, s *store.Snapshot, changes map[string]func(certs.View)) (_ *store.Snapshot, err error) {
 	for hosts := range slices.Chunk(slices.Sorted(maps.Keys(changes)), renewBatch) {
-		if s, err = h.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
+		s, err = h.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 			for _, host := range hosts {
 				if err := certs.Edit(tx, h.random, routes.ServedHost{Host: host}, changes[host]); err != nil {
 					return err
 				}
 			}
 			return nil
-		}); err != nil {
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +134,8 @@ func (h *Server) RotateLocalRoot(ctx context.Context, _ *skepv1.RotateLocalRootR
 		if keys == nil {
 			return errDisabled()
 		}
-		if keys.LocalRoot, keys.LocalKey, err = certs.NewLocalRoot(h.random, tx.Snapshot().Cluster().GetId(), time.Now()); err != nil {
+		keys.LocalRoot, keys.LocalKey, err = certs.NewLocalRoot(h.random, tx.Snapshot().Cluster().GetId(), time.Now())
+		if err != nil {
 			return err
 		}
 		return certs.Keys().Put(tx, h.random, keys)

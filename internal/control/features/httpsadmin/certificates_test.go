@@ -37,7 +37,8 @@ func testScopedUser(t *testing.T) {
 			record := &skepv1.HostCertificate{
 				Host: host, Current: &skepv1.HostCertificate_Issued{Key: []byte("key")}, Failure: &skepv1.HostCertificate_Failure{Text: "no luck"},
 			}
-			if err = errors.Join(err, certs.Records().Put(tx, rand.Reader, host, record)); stack != "gone" {
+			err = errors.Join(err, certs.Records().Put(tx, rand.Reader, host, record))
+			if stack != "gone" {
 				err = errors.Join(err, tx.Create(routed(stack+"_site", host)))
 			}
 		}

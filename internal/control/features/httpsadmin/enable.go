@@ -60,7 +60,8 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 		}
 		if keys == nil {
 			var err error
-			if keys, err = h.newKeys(s); err != nil {
+			keys, err = h.newKeys(s)
+			if err != nil {
 				return err
 			}
 		}
@@ -124,7 +125,8 @@ func (h *Server) retryFailed(tx *store.Tx, newAuthority bool) error {
 		if r.GetFailure() == nil {
 			continue
 		}
-		if r.Retry = true; newAuthority {
+		r.Retry = true
+		if newAuthority {
 			r.Failure, r.FailedValidations, r.Retry = nil, nil, false
 		}
 		if err := certs.Records().Put(tx, h.random, r.GetHost(), r); err != nil {

@@ -150,7 +150,8 @@ func TestPortsAreReserved(t *testing.T) {
 
 	_, err = h.DisableHTTPS(t.Context(), new(skepv1.DisableHTTPSRequest))
 	wantError(t, err, codes.FailedPrecondition, "the router serves service web")
-	if _, err = h.DisableHTTPS(t.Context(), &skepv1.DisableHTTPSRequest{Force: true}); err == nil {
+	_, err = h.DisableHTTPS(t.Context(), &skepv1.DisableHTTPSRequest{Force: true})
+	if err == nil {
 		_, err = o.CreateService(t.Context(), create)
 	}
 	if err != nil {

@@ -60,7 +60,8 @@ func (h *Server) SetMaintenance(ctx context.Context, req *skepv1.SetMaintenanceR
 		return resp, nil
 	}
 	resp.Warnings = append(resp.Warnings, downRouters(s)...)
-	if resp.UnconfirmedNodes, err = h.unconfirmedNodes(ctx, whole); err != nil {
+	resp.UnconfirmedNodes, err = h.unconfirmedNodes(ctx, whole)
+	if err != nil {
 		return nil, err
 	}
 	return resp, nil

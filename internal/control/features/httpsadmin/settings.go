@@ -34,7 +34,8 @@ func set[T any](to, from *T) {
 // apply changes the settings and keys as a request says, and validates the result. Errors name the flags of the
 // command, and never quote a secret.
 func apply(s *skepv1.HTTPSSettings, keys *skepv1.HTTPSKeys, req *skepv1.EnableHTTPSRequest) error {
-	if s.Enabled = true; s.GetAcme() == nil {
+	s.Enabled = true
+	if s.GetAcme() == nil {
 		s.Acme = new(skepv1.ACMESettings)
 	}
 	return cmp.Or(applyRouter(s, req), applyAuthority(s.GetAcme(), keys, req), applyDNS(s.GetAcme(), keys, req))
@@ -93,12 +94,14 @@ func applyHeaders(s *skepv1.HTTPSSettings, names *skepv1.EnableHTTPSRequest_Valu
 	if len(s.GetTrustedProxies()) == 0 && len(names.GetValues()) > 0 {
 		return model.Invalidf("--trusted-header has no effect without --trusted-proxy")
 	}
-	if s.TrustedHeaders = nil; slices.Equal(names.GetValues(), []string{"all"}) {
+	s.TrustedHeaders = nil
+	if slices.Equal(names.GetValues(), []string{"all"}) {
 		return nil
 	}
 	list := []string{protoHeader}
 	for _, name := range names.GetValues() {
-		if list = append(list, strings.ToLower(name)); !forwardingHeader.MatchString(strings.ToLower(name)) {
+		list = append(list, strings.ToLower(name))
+		if !forwardingHeader.MatchString(strings.ToLower(name)) {
 			return model.Invalidf("--trusted-header: %.80q is not Forwarded, X-Real-IP or X-Forwarded-NAME, nor the single word all; "+
 				"other headers always reach the tasks", name)
 		}
@@ -180,7 +183,8 @@ func applyDNS(s *skepv1.ACMESettings, keys *skepv1.HTTPSKeys, req *skepv1.Enable
 }
 
 func applyTSIG(s *skepv1.ACMESettings, keys *skepv1.HTTPSKeys, text string) error {
-	if s.TsigName, s.TsigAlgorithm, keys.TsigSecret = "", "", nil; text == "" {
+	s.TsigName, s.TsigAlgorithm, keys.TsigSecret = "", "", nil
+	if text == "" {
 		return nil
 	}
 	parts := strings.Split(text, ":")

@@ -104,7 +104,8 @@ func (h *Server) putUI(tx *store.Tx, ui *skepv1.UISettings) (warnings []string, 
 		}
 	}
 	if former != "" && former != ui.GetHost() {
-		if warnings, err = h.endSessions(tx, former); err != nil {
+		warnings, err = h.endSessions(tx, former)
+		if err != nil {
 			return nil, err
 		}
 		warnings = append(warnings, hookWarnings(tx.Snapshot(), former)...)

@@ -35,7 +35,8 @@ func New(all replica.State) *Server { return &Server{state: txn.New(all)} }
 func (i *Server) EnableIngressIPv6(ctx context.Context, req *skepv1.EnableIngressIPv6Request) (*skepv1.EnableIngressIPv6Response, error) {
 	resp := new(skepv1.EnableIngressIPv6Response)
 	err := i.state.Update(ctx, func(tx *store.Tx) (err error) {
-		if resp.Changed, err = enableIPv6(tx, req.GetSubnet()); err != nil {
+		resp.Changed, err = enableIPv6(tx, req.GetSubnet())
+		if err != nil {
 			return err
 		}
 		n := tx.Snapshot().IngressNetwork()

@@ -156,7 +156,8 @@ func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) 
 		if err != nil {
 			return err
 		}
-		if job.Spec, err = jobs.CommandSpec(s, service, req, id[len(id)-5:]); err != nil {
+		job.Spec, err = jobs.CommandSpec(s, service, req, id[len(id)-5:])
+		if err != nil {
 			return err
 		}
 		if err := cmp.Or(admission.ValidateService(job.GetSpec()), admission.CheckService(s, job.GetSpec(), id),

@@ -43,10 +43,12 @@ func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPol
 	result, err := p.editor.Update(ctx, policyedit.Edit{
 		Request: req,
 		Change: func(s *store.Snapshot, whole *skepv1.SwarmPolicy) (err error) {
-			if closing, err = selected(s, req, req.GetClose(), req.GetCloseAll()); err != nil {
+			closing, err = selected(s, req, req.GetClose(), req.GetCloseAll())
+			if err != nil {
 				return err
 			}
-			if opening, err = selected(s, req, req.GetOpen(), req.GetOpenAll()); err != nil {
+			opening, err = selected(s, req, req.GetOpen(), req.GetOpenAll())
+			if err != nil {
 				return err
 			}
 			changeClosed(whole, req, closing, opening)

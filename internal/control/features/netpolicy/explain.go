@@ -34,7 +34,8 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 	}
 	q := &question{s: s, owners: teams.Of(s.Whole()), answer: new(skepv1.ExplainReachResponse), rules: netpolicy.RulesIn(s)}
 	if req.GetFrom() != outside {
-		if q.from, err = serviceNamed(s, req.GetFrom()); err != nil {
+		q.from, err = serviceNamed(s, req.GetFrom())
+		if err != nil {
 			return nil, wire.ToStatus(err)
 		}
 	}
@@ -52,7 +53,8 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 		return nil, wire.ToStatus(model.Invalidf("%s: for an address, only TCP ports can be explained: leave out /udp", req.GetTo()))
 	}
 	if some {
-		if q.ports, err = netpolicy.ParsePort(port); err != nil {
+		q.ports, err = netpolicy.ParsePort(port)
+		if err != nil {
 			return nil, wire.ToStatus(model.Invalidf("%v", err))
 		}
 	}
@@ -60,7 +62,8 @@ func (p *Server) ExplainReach(ctx context.Context, req *skepv1.ExplainReachReque
 		return nil, wire.ToStatus(model.Invalidf("outside has many addresses: to ask where %s may go, name one, as in 198.51.100.7:443",
 			req.GetFrom()))
 	}
-	if q.to, err = serviceNamed(s, name); err != nil {
+	q.to, err = serviceNamed(s, name)
+	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	q.decide()
@@ -73,7 +76,8 @@ func serviceNamed(s *store.Snapshot, typed string) (*api.Service, error) {
 	if err != nil || service != nil {
 		return service, err
 	}
-	if service = s.Service(task.GetServiceId()); service == nil {
+	service = s.Service(task.GetServiceId())
+	if service == nil {
 		return nil, model.NotFoundError("service of task", typed)
 	}
 	return service, nil

@@ -122,7 +122,8 @@ func (q *question) explainAddress(at netip.AddrPort) error {
 		q.explainEgress(at)
 		return nil
 	}
-	if q.to = q.s.Service(service.GetId()); q.to == nil {
+	q.to = q.s.Service(service.GetId())
+	if q.to == nil {
 		return model.Errorf(model.Denied, "address %s belongs to a service outside of your stacks: ask an admin", at.Addr())
 	}
 	q.byAddress, q.answer.From, q.answer.To = true, fullName(q.from), at.Addr().String()

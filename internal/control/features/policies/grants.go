@@ -45,7 +45,8 @@ func changeGrant(p *skepv1.SwarmPolicy, g *skepv1.StackGrant, revoke bool) error
 	if revoke && len(others) == len(p.GetGrants()) {
 		return model.Errorf(model.NotFound, "stack %s has no grant for %s: `skep allow ls` lists the grants", g.GetStack(), grants.Describe(g))
 	}
-	if p.Grants = others; !revoke {
+	p.Grants = others
+	if !revoke {
 		p.Grants = append(p.Grants, g)
 	}
 	return nil

@@ -406,7 +406,8 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		warn(step, warning.Label, autoscale.Warnings(spec, made.GetService().GetSpec())...)
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
-	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
+	step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec())
+	if step.GetUnchanged() && t.stack != "" {
 		if t.reruns == nil {
 			t.reruns = reruns.Of(t.before, t.stack)
 		}
@@ -443,12 +444,14 @@ func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 		}
 	}
 	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
-		if r.SecretId = now.IDByName(model.Secrets, r.GetSecretName()); r.GetSecretId() == "" {
+		r.SecretId = now.IDByName(model.Secrets, r.GetSecretName())
+		if r.GetSecretId() == "" {
 			return model.NotFoundError("secret", r.GetSecretName())
 		}
 	}
 	for _, r := range spec.GetTask().GetContainer().GetConfigs() {
-		if r.ConfigId = now.IDByName(model.Configs, r.GetConfigName()); r.GetConfigId() == "" {
+		r.ConfigId = now.IDByName(model.Configs, r.GetConfigName())
+		if r.GetConfigId() == "" {
 			return model.NotFoundError("config", r.GetConfigName())
 		}
 	}
@@ -457,7 +460,8 @@ func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 
 // compare records in step what an update does to a service and its tasks.
 func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service) {
-	if step.Changes = settingChanges(t.State().Unscoped().View(), old.GetSpec(), updated.GetSpec()); len(step.GetChanges()) > 0 {
+	step.Changes = settingChanges(t.State().Unscoped().View(), old.GetSpec(), updated.GetSpec())
+	if len(step.GetChanges()) > 0 {
 		step.Action = specdiff.PlanUpdate
 	}
 	if workload.HasRuns(updated.GetSpec()) {

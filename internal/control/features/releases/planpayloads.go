@@ -67,7 +67,8 @@ func (t *stackTrial) updated(step *skepv1.PlannedStep, v versions.Kind, old, now
 	}
 	step.Action, step.Changes = specdiff.PlanUpdate, v.ContentChange(t.before, old, v.Labelled(now))
 	others := versions.ReferencedBy(t.before, func(c *api.ContainerSpec) bool { return uses(c, old.GetId()) })
-	if others = slices.DeleteFunc(others, t.asks); len(others) > 0 {
+	others = slices.DeleteFunc(others, t.asks)
+	if len(others) > 0 {
 		step.Note = "services that are not part of this deployment keep the former version until they are deployed: " + health.FewOf(others)
 	}
 }

@@ -59,7 +59,8 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 	}
 	r, err := h.planRollback(ctx, s, rollback.Request{Stack: req.GetStack(), Revision: req.GetNumber()}, req.GetOptions())
 	if err == nil && !req.GetDryRun() {
-		if err = checkTrial(r.trial, req); err == nil {
+		err = checkTrial(r.trial, req)
+		if err == nil {
 			err = h.apply(ctx, r, nil)
 		}
 	}
@@ -108,7 +109,8 @@ func (h *History) planRollback(
 	}
 	wanted, notes := &skepv1.PlanStackRequest{Stack: req.Stack, Prune: req.Service == nil}, map[string][]string{}
 	for _, step := range plan.Steps {
-		if notes[step.Name] = step.Notes; step.Spec != nil {
+		notes[step.Name] = step.Notes
+		if step.Spec != nil {
 			data, err := proto.Marshal(step.Spec)
 			if err != nil {
 				return nil, err

@@ -101,7 +101,8 @@ func (r *Rotation) Rollback(ctx context.Context, req *skepv1.RollbackSecretReque
 		back := model.Clone(newest)
 		back.Spec.Annotations.Name = name
 		versions.HistoryOf(tx.Snapshot(), now).Replace(now).Store(back)
-		if _, resp.FormerName, err = versions.Secrets().Revive(tx, now, newest, back.GetSpec().GetAnnotations()); err != nil {
+		_, resp.FormerName, err = versions.Secrets().Revive(tx, now, newest, back.GetSpec().GetAnnotations())
+		if err != nil {
 			return err
 		}
 		resp.SecretId, resp.Version = back.GetId(), versions.Secrets().Labelled(back)

@@ -49,7 +49,8 @@ func (d *Deployments) ReportDeployment(ctx context.Context, req *skepv1.ReportDe
 		size = req.GetLogOffset() + uint64(len(req.GetLog()))
 	}
 	if logErr != nil || req.GetState() != unfinished.GetState() {
-		if summary, err = d.report(ctx, req, logErr); err != nil {
+		summary, err = d.report(ctx, req, logErr)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +82,8 @@ func (d *Deployments) report(
 			commit = proto.CloneOf(req.GetCommit())
 			gitsource.CleanCommit(commit)
 		}
-		if summary, err = deployments.AfterReport(tx, d.random, req, person.GetWho(), commit); err != nil {
+		summary, err = deployments.AfterReport(tx, d.random, req, person.GetWho(), commit)
+		if err != nil {
 			return err
 		}
 		if connection != nil && deployments.SummaryOf(tx.Snapshot(), req.GetStack(), req.GetId()) == nil {
@@ -157,7 +159,8 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
 	log, err := d.Logs.Read(ctx, summary)
-	if resp.Missing = whyMissing(s.Whole(), summary, err); err != nil {
+	resp.Missing = whyMissing(s.Whole(), summary, err)
+	if err != nil {
 		return resp, nil
 	}
 	if log.GetAttempt() != req.GetAttempt() {

@@ -88,7 +88,8 @@ func TestTrust(t *testing.T) {
 		"service replaced: rule registry.test/* refuses image "+replaced+": it has no signature by cosign.pub…")
 
 	// Another key takes over. Then services whose images only the old one has signed can be scaled, not updated.
-	if _, err = change(&skepv1.ChangeTrustRequest{Keys: []*skepv1.TrustedKey{next}}); err != nil {
+	_, err = change(&skepv1.ChangeTrustRequest{Keys: []*skepv1.TrustedKey{next}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	list, err = change(&skepv1.ChangeTrustRequest{Change: skepv1.ChangeTrustRequest_REMOVE, Keys: []*skepv1.TrustedKey{{Name: "cosign.pub"}}})

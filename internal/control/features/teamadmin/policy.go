@@ -57,7 +57,8 @@ func (o *Server) ApplyPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest
 	result, err := o.editor.Update(ctx, policyedit.Edit{
 		Request: req,
 		Change: func(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
-			if admins = activeAdmins(s); req.GetPolicy() != nil {
+			admins = activeAdmins(s)
+			if req.GetPolicy() != nil {
 				given = model.Clone(req.GetPolicy())
 			}
 			return swarmpolicy.Replace(p, given, req.GetSections())

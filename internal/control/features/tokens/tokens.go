@@ -61,7 +61,8 @@ func (o *Server) CreateToken(ctx context.Context, req *skepv1.CreateTokenRequest
 		if err != nil {
 			return err
 		}
-		if r, err = withAuthor(r, policyedit.Author(ctx)); err != nil {
+		r, err = withAuthor(r, policyedit.Author(ctx))
+		if err != nil {
 			return err
 		}
 		r.Id, resp.Token = id, token

@@ -111,7 +111,8 @@ func TestOldTokensMakeRoom(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				if r.Id, err = model.NewID(rand.Reader); err != nil {
+				r.Id, err = model.NewID(rand.Reader)
+				if err != nil {
 					return err
 				}
 				if err := tx.Create(r); err != nil {

@@ -22,7 +22,8 @@ func TestClasses(t *testing.T) {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			if name := string(f.FullName()); !slices.Contains(names, name) {
-				if names = append(names, name); hasFields(f) && fields[name] != AdminOnly {
+				names = append(names, name)
+				if hasFields(f) && fields[name] != AdminOnly {
 					walk(f.Message())
 				}
 			}

@@ -26,7 +26,8 @@ func readLabelPattern(v string) (string, error) {
 	if key == "" || strings.Contains(v, "#") {
 		return "", fmt.Errorf("%q is not a label pattern: write KEY or KEY=VALUE, without #, such as 'traefik.**' or traefik.enable=true", v)
 	}
-	if key = strings.ToLower(key); allows {
+	key = strings.ToLower(key)
+	if allows {
 		return key + "=" + value, nil
 	}
 	return key, nil
@@ -63,7 +64,8 @@ func labelRefusal(patterns []string, key, value string) string {
 		if !matches(keys, keyWildcard, strings.ToLower(withoutSpace(key))) {
 			continue
 		}
-		if restricted = true; !allows {
+		restricted = true
+		if !allows {
 			continue
 		}
 		escapes := strings.Contains(value, "..") && !strings.Contains(values, "..") && !strings.Contains(values, "**") // from a path

@@ -150,7 +150,8 @@ func Read(given *skepv1.RuleSetting) (*skepv1.RuleSetting, error) {
 	}
 	for _, list := range []struct{ from, to *[]string }{{&given.Stacks, &out.Stacks}, {&given.Except, &out.Except}} {
 		for _, name := range *list.from {
-			if name = strings.TrimSpace(name); name == "" || strings.ContainsAny(name, " \t\n,*/") {
+			name = strings.TrimSpace(name)
+			if name == "" || strings.ContainsAny(name, " \t\n,*/") {
 				return nil, model.Errorf(model.Invalid, "rule %s: %q is not the name of a stack or service", r.Name, name)
 			}
 			if list.to == &out.Stacks && strings.HasPrefix(name, teams.Prefix) {

@@ -83,7 +83,8 @@ func (t *Table) specAddresses(service *api.Service, spec *api.ServiceSpec) (list
 	for _, n := range networks {
 		tasks := quotas.TasksOf(t.s, spec)
 		c := Claim{Kind: Addresses, Name: model.NameOf(n), Holder: service, Network: n, surge: surge(spec, tasks)}
-		if c.Count = tasks + c.surge; spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP {
+		c.Count = tasks + c.surge
+		if spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP {
 			c.Count++
 		}
 		site := &api.Service{Spec: spec}

@@ -84,7 +84,8 @@ func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []C
 			continue
 		}
 		c := Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service}
-		if c.HostMode = p.GetPublishMode() == api.PortConfig_HOST; c.HostMode {
+		c.HostMode = p.GetPublishMode() == api.PortConfig_HOST
+		if c.HostMode {
 			constraints, _ := teams.Constraints(t.s, spec) // they are valid
 			for n := range t.s.Nodes() {
 				if constraint.MatchAll(constraints, n) {

@@ -113,7 +113,8 @@ func (t *Table) shareOf(n *api.Network, service string) *ownShare {
 		t.ownShares[n.GetId()] = map[string]*ownShare{}
 	}
 	own := new(ownShare)
-	if t.ownShares[n.GetId()][tenant] = own; tenant == "" {
+	t.ownShares[n.GetId()][tenant] = own
+	if tenant == "" {
 		return own
 	}
 	for _, stack := range stackname.Keys(append([]string{t.owners.Stack(service)}, t.owners.Team(service).GetStacks()...)) {

@@ -68,7 +68,8 @@ func (s swarm) want(kinds ...exposure.Kind) {
 			got = append(got, c.Kind)
 		}
 	}
-	if got = slices.Compact(got); !slices.Equal(got, kinds) {
+	got = slices.Compact(got)
+	if !slices.Equal(got, kinds) {
 		s.t.Errorf("still valid: %q, want %q", got, kinds)
 	}
 }

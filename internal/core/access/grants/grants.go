@@ -32,7 +32,8 @@ const readOnlySuffix = ":ro"
 func New(stack, kind, argument string) *skepv1.StackGrant {
 	g := &skepv1.StackGrant{Stack: stack, Kind: kind, Name: argument}
 	if kind == Mount {
-		if g.Name, g.ReadOnly = strings.CutSuffix(argument, readOnlySuffix); !g.GetReadOnly() {
+		g.Name, g.ReadOnly = strings.CutSuffix(argument, readOnlySuffix)
+		if !g.GetReadOnly() {
 			g.Name = strings.TrimSuffix(argument, ":rw")
 		}
 	}

@@ -103,7 +103,8 @@ func EncodeKeyFile(random io.Reader, f KeyFile, kek []byte) ([]byte, error) {
 	}
 	block := &pem.Block{Type: plainKeyType, Bytes: der, Headers: f.Headers}
 	if len(kek) > 0 {
-		if block.Bytes, err = encryptPKCS8(random, der, kek); err != nil {
+		block.Bytes, err = encryptPKCS8(random, der, kek)
+		if err != nil {
 			return nil, err
 		}
 		block.Type = lockedKeyType

@@ -33,7 +33,8 @@ func TokenName(token string) string {
 func NewLimited(
 	random io.Reader, ca *api.RootCA, fips bool, role string, expires time.Time, uses uint32, labels map[string]string,
 ) (token string, r *api.Resource, err error) {
-	if token, err = NewToken(random, ca.GetCaCert(), fips); err != nil {
+	token, err = NewToken(random, ca.GetCaCert(), fips)
+	if err != nil {
 		return "", nil, err
 	}
 	r, err = PutLimited(&api.Resource{

@@ -115,7 +115,8 @@ func FinishRotation(random io.Reader, ca *api.RootCA, fips bool) (*api.RootCA, e
 		LastForcedRotation: ca.GetLastForcedRotation(),
 	}
 	var err error
-	if next.JoinTokens, err = NewTokens(random, next.GetCaCert(), fips); err != nil {
+	next.JoinTokens, err = NewTokens(random, next.GetCaCert(), fips)
+	if err != nil {
 		return nil, err
 	}
 	return next, nil

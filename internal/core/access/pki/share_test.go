@@ -104,7 +104,8 @@ func TestForeignShares(t *testing.T) {
 	}
 	for i := range text {
 		bad := []byte(text)
-		if bad[i] = 'A'; text[i] == 'A' {
+		bad[i] = 'A'
+		if text[i] == 'A' {
 			bad[i] = 'B'
 		}
 		if _, err := ParseShare(string(bad)); err == nil {

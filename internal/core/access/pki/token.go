@@ -33,7 +33,8 @@ func NewTokens(random io.Reader, rootPEM []byte, fips bool) (*api.JoinTokens, er
 	tokens := new(api.JoinTokens)
 	for _, token := range []*string{&tokens.Worker, &tokens.Manager} {
 		var err error
-		if *token, err = NewToken(random, rootPEM, fips); err != nil {
+		*token, err = NewToken(random, rootPEM, fips)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -62,7 +62,8 @@ func (r *Root) IssueServer(random io.Reader, now time.Time, hosts []string) (cer
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	if certPEM, _, err = r.issueLeaf(random, key.Public(), template); err != nil {
+	certPEM, _, err = r.issueLeaf(random, key.Public(), template)
+	if err != nil {
 		return nil, nil, err
 	}
 	keyPEM, err = EncodeKey(key)

@@ -109,7 +109,8 @@ func (a Amount) Parse(text string) (n int64, err error) {
 	case CPUs:
 		wants, n = "a number such as 4 or 1.5", -1
 		if r, ok := new(big.Rat), !strings.ContainsAny(text, "/eEpPxX_"); ok {
-			if _, ok = r.SetString(text); ok && r.Mul(r, big.NewRat(1e9, 1)).IsInt() && r.Num().IsInt64() {
+			_, ok = r.SetString(text)
+			if ok && r.Mul(r, big.NewRat(1e9, 1)).IsInt() && r.Num().IsInt64() {
 				n = r.Num().Int64()
 			}
 		}

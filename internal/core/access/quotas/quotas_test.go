@@ -164,7 +164,8 @@ func TestSumsAndShrinks(t *testing.T) {
 		{"scale up freely", scale("shop_web", 99), true},
 	} {
 		var err error
-		if s, err = write(t, s, step.do); (err == nil) != step.ok {
+		s, err = write(t, s, step.do)
+		if (err == nil) != step.ok {
 			t.Errorf("%s: %v", step.name, err)
 		}
 	}
@@ -194,7 +195,8 @@ func TestRoom(t *testing.T) {
 		s := limited(t, amounts(-1, -1, 9, -1))
 		for _, service := range []*api.Service{sized("shop_web", 2, 1e9, gib, 0), agent, sized("blog_web", 9, 0, 0, 0)} {
 			var err error
-			if s, err = write(t, s, create(service)); err != nil {
+			s, err = write(t, s, create(service))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -76,7 +76,8 @@ func prune(tx *store.Tx, sessions []*skepv1.SignInSession, now time.Time) error 
 		if err := tx.Remove(model.Resources, r.GetId()); err != nil {
 			return err
 		}
-		if pruned++; pruned == maxPruned {
+		pruned++
+		if pruned == maxPruned {
 			break
 		}
 	}

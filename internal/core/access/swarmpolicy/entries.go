@@ -237,7 +237,8 @@ func readDefaults(d *skepv1.StackDefaults) (*skepv1.StackDefaults, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.Values = h.Values(); len(d.GetValues()) == 0 {
+	d.Values = h.Values()
+	if len(d.GetValues()) == 0 {
 		return nil, model.Invalidf("the defaults for %s have no options: name some, such as read-only", teams.Describe(d.GetTeam(), d.GetStack()))
 	}
 	return d, readScope("defaults", &d.Team, d.GetStack())
@@ -255,7 +256,8 @@ func describeTrust(r *skepv1.TrustRule) Entry {
 }
 
 func readTrust(r *skepv1.TrustRule) (_ *skepv1.TrustRule, err error) {
-	if r.Images, err = signatures.Pattern(r.GetImages()); err != nil {
+	r.Images, err = signatures.Pattern(r.GetImages())
+	if err != nil {
 		return nil, err
 	}
 	for _, k := range r.GetKeys() {

@@ -100,7 +100,8 @@ func (l list[T]) normalize(p, stored *skepv1.SwarmPolicy) error {
 		}
 		if err == nil {
 			key := entryKey(l.name, l.describe(item).Name)
-			if items[i] = item; seen[key] {
+			items[i] = item
+			if seen[key] {
 				err = model.Invalidf("section %s has two entries for %s: merge them", l.name, l.describe(item).Name)
 			}
 			seen[key] = true

@@ -123,7 +123,8 @@ func (c *Config) set(key, value, zone string) (err error) {
 	case TestIntervalLabel:
 		c.TestInterval, err = parseInterval(value)
 	case ModeLabel:
-		if c.Mode = Mode(value); !slices.Contains([]Mode{Pause, Stop, Hooks, Dump}, c.Mode) {
+		c.Mode = Mode(value)
+		if !slices.Contains([]Mode{Pause, Stop, Hooks, Dump}, c.Mode) {
 			err = errors.New("it must be pause, stop, hooks or dump")
 		}
 	case volumespec.BackupDumpLabel:

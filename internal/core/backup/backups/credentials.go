@@ -57,7 +57,8 @@ func variables(text string, backend Backend, allowed *regexp.Regexp, user, passw
 	seen, number := map[string]bool{}, 0
 	for line := range strings.Lines(text) {
 		number++
-		if line = strings.TrimSpace(line); line == "" || strings.ContainsAny(line[:1], "#;[") {
+		line = strings.TrimSpace(line)
+		if line == "" || strings.ContainsAny(line[:1], "#;[") {
 			continue
 		}
 		name, value, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")
@@ -90,7 +91,8 @@ func sshCredentials(text string) (key string, hostKeys []string, _ error) {
 		return "", nil, model.Errorf(model.Invalid, "it needs %s", SecretFormat(SFTP))
 	}
 	for line := range strings.Lines(before + string(after)) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		match := hostKey.FindStringSubmatch(line)

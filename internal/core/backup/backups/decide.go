@@ -210,7 +210,8 @@ func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResul
 		status.TestingSince, r.Requests = nil, began.GetTestsRequested()
 	}
 	requested := r.GetRequests() > (*last).GetRequests()
-	if *last = Follow(*last, r); r.GetError() != "" || StoredNothing(r) {
+	*last = Follow(*last, r)
+	if r.GetError() != "" || StoredNothing(r) {
 		return
 	}
 	*good, status.LastCheck = r, nil
@@ -229,7 +230,8 @@ func Holds(list []*skepv1.VolumeBackup, recorded *skepv1.BackupResult, clock tim
 
 // Checked records the result of listing the repository. began is the status before that.
 func Checked(status, began *skepv1.BackupStatus, list []*skepv1.VolumeBackup, r *skepv1.BackupResult) {
-	if status.LastCheck = Follow(status.GetLastCheck(), r); r.GetError() != "" {
+	status.LastCheck = Follow(status.GetLastCheck(), r)
+	if r.GetError() != "" {
 		return
 	}
 	lists := func(r *skepv1.BackupResult) bool {
@@ -242,7 +244,8 @@ func Checked(status, began *skepv1.BackupStatus, list []*skepv1.VolumeBackup, r 
 	if good == nil || good.GetSnapshot() != status.GetGood().GetSnapshot() || Holds(list, good, r.GetEndedAt().AsTime()) {
 		return
 	}
-	if status.Missing, status.Good = good, nil; !lists(status.GetGoodTest()) {
+	status.Missing, status.Good = good, nil
+	if !lists(status.GetGoodTest()) {
 		status.GoodTest = nil
 	}
 }

@@ -90,7 +90,8 @@ func TestScheduleChange(t *testing.T) {
 	change := func(when time.Duration, text, zone string) {
 		t.Helper()
 		var err error
-		if d.Config.Schedule, err = cron.Parse(text, zone); err != nil {
+		d.Config.Schedule, err = cron.Parse(text, zone)
+		if err != nil {
 			t.Fatal(err)
 		}
 		d.want(when, backups.Enroll)

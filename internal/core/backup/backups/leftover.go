@@ -38,7 +38,8 @@ func MarkRemoved(s *store.Snapshot, status *skepv1.BackupStatus, clock time.Time
 	if isRemoved == (status.GetRemovedAt() != nil) {
 		return false
 	}
-	if status.RemovedAt = nil; isRemoved {
+	status.RemovedAt = nil
+	if isRemoved {
 		status.RemovedAt = timestamppb.New(clock)
 	}
 	return true

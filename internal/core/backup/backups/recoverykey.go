@@ -12,7 +12,8 @@ const (
 func KeyFault(text string) string {
 	var lines []string
 	for line := range strings.Lines(strings.ToUpper(text)) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			lines = append(lines, line)
 		}
 	}

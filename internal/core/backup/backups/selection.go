@@ -38,7 +38,8 @@ func AllTarget(s *store.Snapshot) *skepv1.BackupTarget {
 
 func parsePaths(value string) (paths []string, _ error) {
 	for item := range strings.SplitSeq(value, ",") {
-		if item = strings.TrimSpace(item); !path.IsAbs(item) {
+		item = strings.TrimSpace(item)
+		if !path.IsAbs(item) {
 			return nil, errors.New("it must list the paths of mounts in the container, such as /data,/uploads")
 		}
 		paths = append(paths, path.Clean(item))
@@ -134,7 +135,8 @@ func (c selection) place(m *api.Mount, targets []*skepv1.BackupTarget) *skepv1.P
 	if kind == skepv1.Place_DIRECTORY {
 		p.Name = path.Clean(p.GetName())
 	}
-	if p.Reason = c.exclusion(p); p.GetReason() != "" {
+	p.Reason = c.exclusion(p)
+	if p.GetReason() != "" {
 		p.Coverage = skepv1.Place_EXCLUDED
 		return p
 	}

@@ -126,7 +126,8 @@ func newSlot(s *store.Snapshot, service *api.Service, record *skepv1.SlotVolumes
 	if started := slices.DeleteFunc(volumes.Tasks(s, record), func(t *api.Task) bool { return !model.Started(t) }); len(started) > 0 {
 		slot.Task = slices.MaxFunc(started, created)
 	}
-	if slot.Config, slot.Err = ParseConfig(slot.Labels); slot.Err == nil {
+	slot.Config, slot.Err = ParseConfig(slot.Labels)
+	if slot.Err == nil {
 		slot.Target, slot.Err = TargetOf(s, service, slot.Status)
 	}
 	return slot

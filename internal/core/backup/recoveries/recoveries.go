@@ -118,7 +118,8 @@ func isElsewhere(r *skepv1.Recovery, p *skepv1.RecoveryPlace, service string) (e
 		if !Lists(other, service, 0) || other.GetNodeId() == "" {
 			continue
 		}
-		if elsewhere = p.GetNodeId() != "" && other.GetNodeId() != p.GetNodeId(); !elsewhere {
+		elsewhere = p.GetNodeId() != "" && other.GetNodeId() != p.GetNodeId()
+		if !elsewhere {
 			return false
 		}
 	}

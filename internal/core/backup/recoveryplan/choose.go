@@ -164,11 +164,13 @@ func choose(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, cloc
 		_, doubt := backups.Select(list, &skepv1.BackupSelector{Name: p.GetName()}, clock)
 		choices = append(choices, choice{repo, list[len(list)-1], doubt})
 	}
-	if p.Error = lacksRecorded(s, p, found, choices, clock); len(choices) == 0 || p.GetError() != "" {
+	p.Error = lacksRecorded(s, p, found, choices, clock)
+	if len(choices) == 0 || p.GetError() != "" {
 		return
 	}
 	best := slices.MaxFunc(choices, func(a, b choice) int { return a.rank().Compare(b.rank()) })
-	if p.Dump = backups.IsDump(best.backup); best.doubt != nil && !p.GetDump() {
+	p.Dump = backups.IsDump(best.backup)
+	if best.doubt != nil && !p.GetDump() {
 		p.Error = fmt.Sprintf("%s. `skep volume restore %s --backup ID` restores it", strings.TrimSuffix(best.doubt.Error(), "."), p.GetName())
 		return
 	}

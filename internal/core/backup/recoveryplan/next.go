@@ -208,7 +208,8 @@ func (n Restore) Started(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfe
 		if !recoveries.IsPending(p) || !slices.ContainsFunc(n.Places, func(o *skepv1.RecoveryPlace) bool { return Key(o) == Key(p) }) {
 			continue
 		}
-		if p.TransferId, p.ToNodeId = t.GetId(), to.GetId(); isKeepable(p) && !slices.Contains(transfers.Paths(t), p.GetName()) {
+		p.TransferId, p.ToNodeId = t.GetId(), to.GetId()
+		if isKeepable(p) && !slices.Contains(transfers.Paths(t), p.GetName()) {
 			p.Outcome = skepv1.RecoveryPlace_KEPT
 		}
 	}

@@ -66,7 +66,8 @@ func keepPending(list []*skepv1.RecoveryPlace, earlier *skepv1.Recovery) []*skep
 func rank(s *store.Snapshot, p *skepv1.Place) (n int) {
 	service := serviceNamed(s, p.GetService())
 	for _, isLater := range []bool{p.GetNodeId() == "", isReadOnly(service, p), service.GetSpec().GetReplicated() == nil} {
-		if n *= 2; isLater {
+		n *= 2
+		if isLater {
 			n++
 		}
 	}

@@ -32,7 +32,8 @@ type Subject struct {
 // Find resolves the name of a volume, the path of a directory, SERVICE or SERVICE.SLOT within the scope of a snapshot.
 func Find(s *store.Snapshot, name string) (sub Subject, err error) {
 	inv := backups.Take(s)
-	if sub.Slot, sub.Place, err = resolve(s, inv, name); err != nil {
+	sub.Slot, sub.Place, err = resolve(s, inv, name)
+	if err != nil {
 		return sub, err
 	}
 	for _, v := range transfers.Record(s, sub.Slot).GetCurrent().GetVolumes() {
@@ -54,7 +55,8 @@ func Find(s *store.Snapshot, name string) (sub Subject, err error) {
 		add(slot.Series(), slot.NodeID())
 	}
 	own, all := backups.OwnSeries(sub.Slot), backups.OwnSeries(sub.Slot)
-	if all.All = true; own.Status(s) != nil {
+	all.All = true
+	if own.Status(s) != nil {
 		add(own, holder(own))
 	}
 	for _, status := range Holding(s, sub.Slot, sub.Wanted()) {

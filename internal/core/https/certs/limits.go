@@ -91,7 +91,8 @@ func (v View) hold(now time.Time) hold {
 	}
 	var all, tenant []*timestamppb.Timestamp
 	for _, o := range v.Account.GetOrders() {
-		if all = append(all, o.GetAt()); o.GetTenant() != "" && o.GetTenant() == v.Claim.Tenant {
+		all = append(all, o.GetAt())
+		if o.GetTenant() != "" && o.GetTenant() == v.Claim.Tenant {
 			tenant = append(tenant, o.GetAt())
 		}
 	}

@@ -64,7 +64,8 @@ func TestWeeklyLimit(t *testing.T) {
 	if first.Failed(Failure{Outcome: Invalid}, start()); first.Next(now).Step != BeginOrder {
 		t.Error("a retry counts as a new name")
 	}
-	if third.Claim.WeeklyLimit = 3; third.Next(now).Step != BeginOrder {
+	third.Claim.WeeklyLimit = 3
+	if third.Next(now).Step != BeginOrder {
 		t.Error("a raised limit has no effect")
 	}
 }

@@ -82,7 +82,8 @@ func parseBundle(data []byte) (*bundle, error) {
 			if err != nil {
 				return nil, fmt.Errorf("certificate %d cannot be read: %w", len(list)+1, err)
 			}
-			if list = append(list, c); len(list) > maxChain {
+			list = append(list, c)
+			if len(list) > maxChain {
 				return nil, fmt.Errorf("it has more than %d certificates: include only the chain", maxChain)
 			}
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"): // such as EC PARAMETERS
@@ -91,7 +92,8 @@ func parseBundle(data []byte) (*bundle, error) {
 		case block.Type == "ENCRYPTED PRIVATE KEY" || bytes.Contains(data, []byte("Proc-Type: 4,ENCRYPTED")):
 			return nil, errors.New("the private key is encrypted: decrypt it with `openssl pkey`")
 		default:
-			if key, err = pki.ParseKey(pem.EncodeToMemory(block)); err != nil {
+			key, err = pki.ParseKey(pem.EncodeToMemory(block))
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -101,7 +101,8 @@ func readCommon(s *store.Snapshot) View {
 }
 
 func (v View) with(s *store.Snapshot, c routes.ServedHost) View {
-	if v.Claim, v.Record = c, Records().Get(s.Whole(), c.Host); v.Record == nil {
+	v.Claim, v.Record = c, Records().Get(s.Whole(), c.Host)
+	if v.Record == nil {
 		v.Record = &skepv1.HostCertificate{Host: c.Host}
 	}
 	return v

@@ -123,7 +123,8 @@ func (v View) obstacles(s *store.Snapshot, now time.Time) (failed bool, notes []
 	next := "next try " + in(h.until, now)
 	retry := v
 	retry.Record = proto.CloneOf(v.Record)
-	if retry.Record.Retry = true; !retry.hold(now).active(now) {
+	retry.Record.Retry = true
+	if !retry.hold(now).active(now) {
 		next += ", or sooner with `skep https renew " + quoted(v.Claim.Host) + "`"
 		if v.pollInterval(now) > 0 {
 			next += " or if DNS changes"

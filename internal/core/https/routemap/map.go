@@ -191,7 +191,8 @@ func (m *Map) putService(s *store.Snapshot, id string, c *Changes) {
 		c.Nodes[node] = true
 	}
 	site := m.table.Site(id)
-	if c.Ports[id] = nil; len(site.Routes) == 0 {
+	c.Ports[id] = nil
+	if len(site.Routes) == 0 {
 		m.services.put(id, nil)
 		delete(m.backends, id)
 		return

@@ -33,7 +33,8 @@ func (r *records[T]) put(key string, next T) {
 	if r.byKey == nil {
 		r.byKey = map[string]T{}
 	}
-	if r.byKey[key] = next; next == none {
+	r.byKey[key] = next
+	if next == none {
 		delete(r.byKey, key)
 	}
 	if len(r.journal) == maxJournal {
@@ -57,7 +58,8 @@ func (r *records[T]) since(sent *sentRecords[T]) (changed []T, removed []string)
 	} else {
 		keys = slices.AppendSeq(slices.Collect(maps.Keys(r.byKey)), maps.Keys(sent.byKey))
 	}
-	if sent.serial = r.serial; sent.byKey == nil {
+	sent.serial = r.serial
+	if sent.byKey == nil {
 		sent.byKey = map[string]T{}
 	}
 	slices.Sort(keys)

@@ -285,10 +285,12 @@ func parseRoute(entry string) (*skepv1.Route, error) {
 	}
 	r := new(skepv1.Route)
 	var err error
-	if r.Host, err = hostname.Parse(name); err != nil {
+	r.Host, err = hostname.Parse(name)
+	if err != nil {
 		return nil, err
 	}
-	if r.Path, err = parsePath(path); err != nil {
+	r.Path, err = parsePath(path)
+	if err != nil {
 		return nil, fmt.Errorf("%.80s: %w", entry, err)
 	}
 	if hasPort {
@@ -303,7 +305,8 @@ func parseRoute(entry string) (*skepv1.Route, error) {
 
 // parsePath reads a path without its first slash.
 func parsePath(text string) (string, error) {
-	if text = strings.TrimSuffix(text, "/"); text == "" {
+	text = strings.TrimSuffix(text, "/")
+	if text == "" {
 		return "", nil
 	}
 	if len(text) >= maxPathBytes {

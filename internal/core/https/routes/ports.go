@@ -71,7 +71,8 @@ func ownRoutes(s *store.Snapshot, site Site) map[string][]*skepv1.Route {
 			continue
 		}
 		node := s.Node(t.GetNodeId())
-		if own[t.GetId()] = site.Routes; !orch.Dirty(site.Service, t, node) {
+		own[t.GetId()] = site.Routes
+		if !orch.Dirty(site.Service, t, node) {
 			continue
 		}
 		if i := slices.IndexFunc(revisions, func(r history.Revision) bool { return !orch.Dirty(&api.Service{Spec: r.Spec}, t, node) }); i >= 0 {

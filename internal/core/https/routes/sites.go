@@ -243,8 +243,10 @@ func (e evaluation) readSecrets(site *Site) {
 	}
 	if site.Users != "" {
 		secret, err := findSecret(e.state, e.owners, a, UsersLabel, site.Users)
-		if site.UsersSecret = secret; err == nil {
-			if site.Passwords, err = ParseUsers(secret.GetSpec().GetData()); err != nil {
+		site.UsersSecret = secret
+		if err == nil {
+			site.Passwords, err = ParseUsers(secret.GetSpec().GetData())
+			if err != nil {
 				err = model.Invalidf("label %s: secret %s: %v", UsersLabel, model.NameOf(secret), err)
 			}
 		}

@@ -115,7 +115,8 @@ func Backends(s *store.Snapshot, site Site) (Site, []Backend) {
 	site.Routes, ports = portsByTask(s.Whole(), site)
 	for t := range s.TasksByService(site.Service.GetId()) {
 		b, node := Backend{Task: t}, s.Whole().Node(t.GetNodeId())
-		if b.NetworkID, b.Address = addressOf(s, t); !model.HoldsResources(t) || b.Address == "" {
+		b.NetworkID, b.Address = addressOf(s, t)
+		if !model.HoldsResources(t) || b.Address == "" {
 			continue
 		}
 		if site.NeedsPort() {

@@ -48,7 +48,8 @@ func AccessOf(s *store.Snapshot, tasks []*api.Task, digest string) Access {
 			all = append(all, accessOf(s, t, digest)...)
 		}
 	}
-	if all = slices.Compact(all); len(all) != 1 {
+	all = slices.Compact(all)
+	if len(all) != 1 {
 		return ""
 	}
 	return all[0]

@@ -68,7 +68,8 @@ func (s *Sources) Start(nodeID string, failed []string, usable func(nodeID strin
 		if !isBetter || n.serving > 0 && other.behind(n) || !usable(other.id) {
 			continue
 		}
-		if d.from = other; other.serving == 0 && !other.manager && other.depth() == 0 {
+		d.from = other
+		if other.serving == 0 && !other.manager && other.depth() == 0 {
 			break // none is better
 		}
 	}
@@ -86,7 +87,8 @@ func (s *Sources) End(d *Download) {
 	if d.node.current != d {
 		return
 	}
-	if d.node.current = nil; d.from != nil {
+	d.node.current = nil
+	if d.from != nil {
 		d.from.serving--
 	}
 }

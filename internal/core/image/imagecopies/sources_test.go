@@ -85,7 +85,8 @@ func TestSourcesHaveNoCycles(t *testing.T) {
 					serving[n.current.from]++
 				}
 				for steps := 0; n != nil && n.current != nil; n = n.current.from {
-					if steps++; steps > len(s.nodes) {
+					steps++
+					if steps > len(s.nodes) {
 						t.Fatalf("node %s waits for itself", n.id)
 					}
 				}

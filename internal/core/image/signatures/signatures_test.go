@@ -300,7 +300,8 @@ func TestKeep(t *testing.T) {
 		}
 		view = tx.Commit(uint64(5 + i))
 	}
-	if view = later(view, 8, sum2); Known(view, sum1) == nil {
+	view = later(view, 8, sum2)
+	if Known(view, sum1) == nil {
 		t.Error("the signatures of an earlier revision's image are gone")
 	}
 }

@@ -92,13 +92,15 @@ func (c *Canary) setOption(text string) error {
 	case key == "promote" && c.Promote != 0, key == "share" && c.Share != 0:
 		return errors.New(key + " is set twice")
 	case key == "promote":
-		if c.Promote, _ = time.ParseDuration(value); c.Promote <= 0 {
+		c.Promote, _ = time.ParseDuration(value)
+		if c.Promote <= 0 {
 			return fmt.Errorf("%s needs a time, such as promote=10m", text)
 		}
 	case key == "share" && c.All:
 		return fmt.Errorf("%s contradicts all, whose new tasks get no traffic until they are promoted", text)
 	case key == "share":
-		if c.Share = percentage(value); c.Share == 0 || c.Share == 100 {
+		c.Share = percentage(value)
+		if c.Share == 0 || c.Share == 100 {
 			return fmt.Errorf("%s needs a whole percentage from 1%% to 99%%, such as share=5%%", text)
 		}
 	default:

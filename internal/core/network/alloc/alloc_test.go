@@ -430,7 +430,8 @@ func TestDockerEngineAttachments(t *testing.T) {
 	want := func(ids []string, networks ...*api.Network) {
 		t.Helper()
 		var edited *api.Node
-		if edited, err = w.state.Node(n, ids...); err != nil || edited == nil {
+		edited, err = w.state.Node(n, ids...)
+		if err != nil || edited == nil {
 			t.Fatalf("with %q: %v, %v", ids, edited, err)
 		}
 		n = edited

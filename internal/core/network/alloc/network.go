@@ -405,7 +405,8 @@ func (s *State) networkVNIs(n *api.Network) *BlockedError {
 			v, wanted = wanted[0], wanted[1:]
 		} else {
 			var ok bool
-			if v, ok = s.vnis.take(nil); !ok {
+			v, ok = s.vnis.take(nil)
+			if !ok {
 				return blocked(VNIs, "network %s: no VXLAN network identifier is left in the range %d to %d: remove unused networks",
 					nameOf(n), firstVNI, lastVNI)
 			}

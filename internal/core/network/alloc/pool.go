@@ -81,7 +81,8 @@ func (p *pool) take(ok func(uint64) bool) (uint64, bool) {
 	for p.fresh > 0 {
 		v := p.next
 		p.fresh--
-		if p.next++; v == p.hi {
+		p.next++
+		if v == p.hi {
 			p.next = p.lo
 		}
 		if _, resting := p.resting[v]; resting || p.held[v] > 0 {

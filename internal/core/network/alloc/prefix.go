@@ -54,7 +54,8 @@ func (s *prefixes) overlaps(p netip.Prefix) bool {
 		if b.here > 0 {
 			return true
 		}
-		if b = b.next[bit(addr, i)]; b == nil {
+		b = b.next[bit(addr, i)]
+		if b == nil {
 			return false
 		}
 	}

@@ -116,7 +116,8 @@ func endpointFor(t *api.Task, e *api.Endpoint) *api.Endpoint {
 func explain(t *api.Task, err error) bool {
 	var why reason.Reason
 	if b, ok := errors.AsType[*BlockedError](err); ok {
-		if why = b.Reason; b.Text == "" {
+		why = b.Reason
+		if b.Text == "" {
 			return false
 		}
 	}
@@ -162,7 +163,8 @@ func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, e
 			}
 		}
 		if n.overlay() {
-			if a.Addresses, err = g.requested(n, requested); err != nil {
+			a.Addresses, err = g.requested(n, requested)
+			if err != nil {
 				return nil, err
 			}
 		}

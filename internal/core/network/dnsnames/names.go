@@ -281,7 +281,8 @@ func unlink[K, V comparable](m map[K]set[V], k K, v V) {
 func put[K, V comparable](m map[K][]V, k K, v V) { m[k] = append(m[k], v) }
 
 func take[K, V comparable](m map[K][]V, k K, v V) {
-	if m[k] = slices.DeleteFunc(m[k], func(o V) bool { return o == v }); len(m[k]) == 0 {
+	m[k] = slices.DeleteFunc(m[k], func(o V) bool { return o == v })
+	if len(m[k]) == 0 {
 		delete(m, k)
 	}
 }

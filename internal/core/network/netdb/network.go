@@ -98,7 +98,8 @@ func (d *DB) State(join bool) []byte {
 	p := &networkdb.NetworkPushPull{LTime: d.networkClock, NodeName: d.self}
 	size := 0
 	add := func(name, id string, time uint64, leaving bool) {
-		if size += len(name) + len(id) + entryOverhead; size > maxSync {
+		size += len(name) + len(id) + entryOverhead
+		if size > maxSync {
 			return
 		}
 		p.Networks = append(p.Networks, &networkdb.NetworkEntry{NetworkId: id, LTime: time, NodeName: name, Leaving: leaving})

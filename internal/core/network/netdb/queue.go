@@ -53,7 +53,8 @@ func (q queue) take(limit int) [][]byte {
 		}
 		room -= need
 		out = append(out, e.msg)
-		if e.sent++; e.sent >= limit {
+		e.sent++
+		if e.sent >= limit {
 			delete(q, e.k)
 		}
 	}

@@ -501,7 +501,8 @@ func (m *Map) setEndpoints(taskID string, want map[string]*skepv1.OverlayEndpoin
 			out = append(out, m.toMembers(id, Key{Kind: Endpoint, Network: id, ID: taskID})...)
 			n := m.networks[id]
 			delete(n.endpoints, taskID)
-			if n.members[e.GetNodeId()]--; n.members[e.GetNodeId()] == 0 {
+			n.members[e.GetNodeId()]--
+			if n.members[e.GetNodeId()] == 0 {
 				delete(n.members, e.GetNodeId())
 				out = append(out, Notice{e.GetNodeId(), Key{Kind: Network, Network: id}})
 				out = append(out, m.toPeers(id, e.GetNodeId())...)
@@ -513,7 +514,8 @@ func (m *Map) setEndpoints(taskID string, want map[string]*skepv1.OverlayEndpoin
 		n := m.at(id)
 		switch known := have[id]; {
 		case known == nil:
-			if n.members[e.GetNodeId()]++; n.members[e.GetNodeId()] == 1 {
+			n.members[e.GetNodeId()]++
+			if n.members[e.GetNodeId()] == 1 {
 				out = append(out, Notice{e.GetNodeId(), Key{Kind: Network, Network: id}})
 				out = append(out, m.toPeers(id, e.GetNodeId())...)
 			}

@@ -45,7 +45,8 @@ func TestDigestIsOfWhatIsKnown(t *testing.T) {
 	}
 	u := newUpdate()
 	slices.Reverse(u.Networks)
-	if u.Version = 8; !bytes.Equal(Digest(u), want) {
+	u.Version = 8
+	if !bytes.Equal(Digest(u), want) {
 		t.Error("order or version makes a difference")
 	}
 }

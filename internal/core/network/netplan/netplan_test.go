@@ -326,16 +326,21 @@ func TestIncrementsEqualFromScratch(t *testing.T) {
 					t.Fatalf("%v is not wanted", e)
 				}
 				other := e
-				if other.MAC[0]++; s.Routes(id).Wants(other) {
+				other.MAC[0]++
+				if s.Routes(id).Wants(other) {
 					t.Fatalf("%v is wanted", other)
 				}
-				if other = e; !e.Addr.IsValid() {
-					if other.Node = e.Node.Next(); s.Routes(id).Wants(other) {
+				other = e
+				if !e.Addr.IsValid() {
+					other.Node = e.Node.Next()
+					if s.Routes(id).Wants(other) {
 						t.Fatalf("%v is wanted", other)
 					}
 				}
-				if other = e; true {
-					if other.VNI++; s.Routes(id).Wants(other) {
+				other = e
+				if true {
+					other.VNI++
+					if s.Routes(id).Wants(other) {
 						t.Fatalf("%v is wanted", other)
 					}
 				}

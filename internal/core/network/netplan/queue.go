@@ -67,7 +67,8 @@ func (q *Queue) follow(u *skepv1.NetworkUpdate) {
 				q.freed[addrKey{k.Network, a}] = struct{}{}
 			}
 		}
-		if q.addrs[k] = now; now == nil {
+		q.addrs[k] = now
+		if now == nil {
 			delete(q.addrs, k)
 		}
 	}

@@ -62,7 +62,8 @@ func destinationsOf(word string) ([]Destination, error) {
 		default:
 			ranges = more
 		}
-		if ports, err = ParsePort(portList); err != nil {
+		ports, err = ParsePort(portList)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -105,7 +106,8 @@ func (p Destination) and(q Destination) (both Destination, some bool) {
 	if !p.Overlaps(q.Prefix) {
 		return Destination{}, false
 	}
-	if both = p; q.Bits() > p.Bits() {
+	both = p
+	if q.Bits() > p.Bits() {
 		both.Prefix = q.Prefix
 	}
 	switch {

@@ -51,7 +51,8 @@ func ParseSources(text, stack string) ([]Source, error) {
 		}
 		s := Source{Peer: w}
 		if some {
-			if s.Ports, err = ParsePort(ports); err != nil {
+			s.Ports, err = ParsePort(ports)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -134,7 +134,8 @@ type Write struct {
 // deployment, or nil.
 func Record(tx *store.Tx, random io.Reader, w Write) (own *skepv1.Deployment, err error) {
 	if w.Deployment != "" {
-		if own, err = Running(tx.Snapshot(), w.Deployment); err != nil {
+		own, err = Running(tx.Snapshot(), w.Deployment)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -56,7 +56,8 @@ func AddDataChange(tx *store.Tx, random io.Reader, run *skepv1.Deployment, c *sk
 	c.Revision = lastWorking(history.OfStack(s, stack), h)
 	for _, d := range h.GetSummaries() {
 		if d.GetDeploymentId() == run.GetId() {
-			if d.SkippedBackup = skips; !skips {
+			d.SkippedBackup = skips
+			if !skips {
 				d.Backups = c.GetBackups()
 			}
 			fit(d)
@@ -116,7 +117,8 @@ func dropUnkept(h *skepv1.DeploymentHistory, now time.Time) {
 		if !hasSnapshots(c) {
 			continue
 		}
-		if newer--; newer >= keptBackups && !precedesFailure || now.Sub(c.GetAt().AsTime()) > backupAge {
+		newer--
+		if newer >= keptBackups && !precedesFailure || now.Sub(c.GetAt().AsTime()) > backupAge {
 			for _, b := range c.GetBackups() {
 				b.Snapshot = ""
 			}

@@ -27,7 +27,8 @@ func TestRegressionEndsOnce(t *testing.T) {
 			t.Errorf("%+v: changed %t, watched until %s", step, isNews, deployments.WatchedUntil(d))
 		}
 	}
-	if d.State = deployments.Failed; !deployments.WatchedUntil(d).IsZero() {
+	d.State = deployments.Failed
+	if !deployments.WatchedUntil(d).IsZero() {
 		t.Error("a failed deployment is watched")
 	}
 }
@@ -60,7 +61,8 @@ func TestRequesterIsCredited(t *testing.T) {
 	if got := deployments.Credit(d); got != "1a2b3c4 Fix, by Bob, requested by alice" {
 		t.Error(got)
 	}
-	if d.AppliesVariables = true; deployments.Credit(d) != "new variables for 1a2b3c4 Fix, by alice" {
+	d.AppliesVariables = true
+	if deployments.Credit(d) != "new variables for 1a2b3c4 Fix, by alice" {
 		t.Error(deployments.Credit(d))
 	}
 }

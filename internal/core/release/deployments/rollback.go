@@ -84,7 +84,8 @@ func (r Rollback) title() string {
 	if service := r.Target.GetService(); service != "" {
 		title += " of " + service
 	}
-	if title += fmt.Sprintf(" to revision %d", r.Target.GetRevision()); r.Message != "" {
+	title += fmt.Sprintf(" to revision %d", r.Target.GetRevision())
+	if r.Message != "" {
 		title += " (" + r.Message + ")"
 	}
 	return title
@@ -100,7 +101,8 @@ func MarkRepaired(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary) e
 	for _, other := range Summaries(tx.Snapshot(), d.GetStack()) {
 		isCovered := only == "" || slices.Contains(other.GetBroken(), only)
 		if isEarlier && isCovered && len(other.GetBroken()) > 0 && !other.GetRepaired() {
-			if other.Repaired = only == "" || len(other.GetBroken()) == 1; !other.GetRepaired() {
+			other.Repaired = only == "" || len(other.GetBroken()) == 1
+			if !other.GetRepaired() {
 				other.Broken = slices.DeleteFunc(other.GetBroken(), func(name string) bool { return name == only })
 			}
 			if err := PutSummary(tx, random, other); err != nil {

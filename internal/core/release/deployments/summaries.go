@@ -79,7 +79,8 @@ func indexOf(list []*skepv1.DeploymentSummary, id string) int {
 // Public returns a summary as a user may see it. Errors and warnings can quote the output of builds and tasks.
 func Public(d *skepv1.DeploymentSummary, isOperator bool) *skepv1.DeploymentSummary {
 	d = proto.CloneOf(d)
-	if d.LogKey = nil; !isOperator {
+	d.LogKey = nil
+	if !isOperator {
 		d.Error, d.Warnings, d.LogError, d.Failure = "", nil, "", Summarize(d.GetFailure())
 	}
 	return d

@@ -25,7 +25,8 @@ func newState(t *testing.T) *replica.Memory {
 func report(t *testing.T, state *replica.Memory, who string, req *skepv1.ReportDeploymentRequest) (d *skepv1.DeploymentSummary, err error) {
 	t.Helper()
 	_, err = state.Update(t.Context(), func(tx *store.Tx) error {
-		if d, err = deployments.AfterReport(tx, rand.Reader, req, who, req.GetCommit()); err != nil {
+		d, err = deployments.AfterReport(tx, rand.Reader, req, who, req.GetCommit())
+		if err != nil {
 			return err
 		}
 		return deployments.PutSummary(tx, rand.Reader, d)

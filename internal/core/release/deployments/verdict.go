@@ -128,7 +128,8 @@ func AddWarnings(d *skepv1.DeploymentSummary, texts []string) {
 func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1.Deployment, joined bool) (string, error) {
 	if id == "" {
 		var err error
-		if id, err = model.NewID(random); err != nil {
+		id, err = model.NewID(random)
+		if err != nil {
 			return "", err
 		}
 	}

@@ -97,7 +97,8 @@ func (d *decision) hasChanges() bool {
 // conclude acts on the verdict of the rollouts. Unless they have succeeded, it stops the migrations that have failed.
 // isOwnFailure is unset if only services have failed that the deployment has not changed.
 func (d *decision) conclude(v verdict.Verdict, isOwnFailure bool) {
-	if d.plan.abandonsJobs = d.isGivenUp(v); d.plan.abandonsJobs {
+	d.plan.abandonsJobs = d.isGivenUp(v)
+	if d.plan.abandonsJobs {
 		v = d.withAbandonedJobs(v)
 	}
 	if v.State != deployments.Failed {

@@ -181,7 +181,8 @@ func (w *story) execute(_ int, words []string) []string {
 	case "backup":
 		status := backups.List(w.state.View())[0]
 		result := &skepv1.BackupResult{Snapshot: args[0], StartedAt: timestamppb.Now(), EndedAt: timestamppb.Now()}
-		if result.Requests = status.GetBackupsRequested(); args[0] == "-" {
+		result.Requests = status.GetBackupsRequested()
+		if args[0] == "-" {
 			result.Error = "the target is full"
 		}
 		status.Last, w.out = result, []string{fmt.Sprint("requests so far: ", status.GetBackupsRequested())}

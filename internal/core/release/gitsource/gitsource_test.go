@@ -44,7 +44,8 @@ func TestPaths(t *testing.T) {
 	if err := gitsource.Normalize(s); err != nil || !slices.Equal(gitsource.Watched(s), []string{"apps/shop", "lib/go", "apps/base.yaml"}) {
 		t.Errorf("got %q, %v", gitsource.Watched(s), err)
 	}
-	if s.Watch = []string{"."}; gitsource.Normalize(s) != nil || gitsource.Watched(s) != nil {
+	s.Watch = []string{"."}
+	if gitsource.Normalize(s) != nil || gitsource.Watched(s) != nil {
 		t.Errorf("the root does not stand for the whole repository: %q", gitsource.Watched(s))
 	}
 	for _, s := range []*skepv1.GitSource{
@@ -55,7 +56,8 @@ func TestPaths(t *testing.T) {
 		{Stack: "skep-git"},
 		{Stack: "Shop"},
 	} {
-		if s.Url = "git@host:shop"; gitsource.Normalize(s) == nil {
+		s.Url = "git@host:shop"
+		if gitsource.Normalize(s) == nil {
 			t.Errorf("%v is accepted", s)
 		}
 	}

@@ -125,11 +125,13 @@ func checkURL(text string) error {
 }
 
 func cleanPaths(s *skepv1.GitSource) (err error) {
-	if s.Path, err = inRepository("", s.GetPath()); err != nil {
+	s.Path, err = inRepository("", s.GetPath())
+	if err != nil {
 		return err
 	}
 	for i, watched := range s.GetWatch() {
-		if s.Watch[i], err = inRepository("", watched); err != nil {
+		s.Watch[i], err = inRepository("", watched)
+		if err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,8 @@ func URLWithoutUser(s *skepv1.GitSource) string {
 
 // PublicSource returns a copy of a source, which may be nil, as users may see it.
 func PublicSource(s *skepv1.GitSource) *skepv1.GitSource {
-	if s = proto.CloneOf(s); s != nil {
+	s = proto.CloneOf(s)
+	if s != nil {
 		s.Url = HideUsers(s.GetUrl())
 	}
 	return s
@@ -52,7 +53,8 @@ func PublicSource(s *skepv1.GitSource) *skepv1.GitSource {
 
 // PublicStatus does the same for a status. A job of version 1.0.0 quotes the whole URL in its errors.
 func PublicStatus(s *skepv1.GitStatus) *skepv1.GitStatus {
-	if s = proto.CloneOf(s); s != nil {
+	s = proto.CloneOf(s)
+	if s != nil {
 		s.FetchError = HideUsers(s.GetFetchError())
 	}
 	return s

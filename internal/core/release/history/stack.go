@@ -57,7 +57,8 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 		if service := s.Service(m.GetServiceId()); service != nil {
 			list = WithVerdicts(s, service)
 		}
-		if list = slices.DeleteFunc(list, func(r Revision) bool { return stackOf(r.Spec) != stack }); len(list) == 0 {
+		list = slices.DeleteFunc(list, func(r Revision) bool { return stackOf(r.Spec) != stack })
+		if len(list) == 0 {
 			continue
 		}
 		members = append(members, list)

@@ -14,7 +14,8 @@ func Paths(spec *api.TaskSpec) (all, written []string) {
 		if path == "" || path == "/etc/localtime" || path == "/etc/timezone" {
 			continue
 		}
-		if all = append(all, path); !m.GetReadonly() && hostpath.MayHoldData(path) {
+		all = append(all, path)
+		if !m.GetReadonly() && hostpath.MayHoldData(path) {
 			written = append(written, path)
 		}
 	}

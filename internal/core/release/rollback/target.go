@@ -106,7 +106,8 @@ func (sc *scope) next(from int) (at int, d distance) {
 		if !history.IsAdvisable(sc.list, at) {
 			continue
 		}
-		if d = sc.distanceOf(at); d != same {
+		d = sc.distanceOf(at)
+		if d != same {
 			return history.ReleaseOf(sc.list, at), d
 		}
 	}

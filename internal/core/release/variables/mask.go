@@ -45,7 +45,8 @@ func NewMask(values map[string]string, public string) (m Mask) {
 		// Messages also show paths and names in their normal forms.
 		texts := []string{trimmed, quoted[1 : len(quoted)-1], strings.TrimRight(trimmed, "/"), strings.ToLower(trimmed)}
 		for line := range strings.Lines(values[name]) {
-			if line = strings.TrimSpace(line); len(line) >= longValue {
+			line = strings.TrimSpace(line)
+			if len(line) >= longValue {
 				texts = append(texts, line)
 			}
 		}
@@ -155,7 +156,8 @@ func (m Mask) Error(err error) error {
 	if text == err.Error() {
 		return err
 	}
-	if m.KeepsAdvice = true; m.Text(err.Error()) != err.Error() { // the values in advice need no explanation
+	m.KeepsAdvice = true
+	if m.Text(err.Error()) != err.Error() { // the values in advice need no explanation
 		text += "\n" + MaskNote
 	}
 	return maskedError{text: text, cause: err}

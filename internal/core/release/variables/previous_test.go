@@ -74,7 +74,8 @@ func TestPreviousValuesAreBounded(t *testing.T) {
 	change := func(req *skepv1.SetVariablesRequest, wantPrevious ...string) {
 		t.Helper()
 		var err error
-		if v, _, err = variables.Change(v, req, &variables.Author{User: "ola"}, variables.Usage{}); err != nil {
+		v, _, err = variables.Change(v, req, &variables.Author{User: "ola"}, variables.Usage{})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if got := slices.Sorted(maps.Keys(v.GetPrevious())); !slices.Equal(got, wantPrevious) {
@@ -138,7 +139,8 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 				req.Set, req.Restore = nil, []string{"A"}
 			}
 			var err error
-			if v, _, err = variables.Change(v, req, nil, usage); err != nil {
+			v, _, err = variables.Change(v, req, nil, usage)
+			if err != nil {
 				t.Fatalf("%s: %v", steps, err)
 			}
 		}

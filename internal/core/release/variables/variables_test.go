@@ -47,7 +47,8 @@ func TestAuthors(t *testing.T) {
 				by = nil
 			}
 			var err error
-			if stored, resp, err = variables.Change(stored, req, by, variables.Usage{}); err != nil {
+			stored, resp, err = variables.Change(stored, req, by, variables.Usage{})
+			if err != nil {
 				t.Fatalf("%s: %v", steps, err)
 			}
 		}
@@ -58,7 +59,8 @@ func TestAuthors(t *testing.T) {
 		if a := stored.GetAuthors()["A"]; a != nil {
 			author = a.GetUser()
 		}
-		if got += " by " + author; slices.Contains(resp.GetAdopted(), "A") {
+		got += " by " + author
+		if slices.Contains(resp.GetAdopted(), "A") {
 			got += ", adopted"
 		}
 		if got != want {

@@ -26,7 +26,8 @@ func TestWaitLastsUntilNodesRoute(t *testing.T) {
 			}
 			now = now.Add(15 * time.Second)
 		}
-		if w = Judge(w, progress(0), time.Time{}, now); !w.Verdict.IsReached() {
+		w = Judge(w, progress(0), time.Time{}, now)
+		if !w.Verdict.IsReached() {
 			t.Errorf("goal %d: once the nodes route, got %q", g, w.Line())
 		}
 	}

@@ -66,7 +66,8 @@ func leftoverNotes(e *evaluation) []*skepv1.Problem {
 		size     uint64
 	)
 	for _, status := range backups.Leftovers(e.State, e.now) {
-		if size += status.GetGood().GetBytes(); !slices.Contains(services, status.GetSlot().GetService()) {
+		size += status.GetGood().GetBytes()
+		if !slices.Contains(services, status.GetSlot().GetService()) {
 			services = append(services, status.GetSlot().GetService())
 		}
 	}

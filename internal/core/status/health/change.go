@@ -40,7 +40,8 @@ func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
 		if v == nil {
 			return nil
 		}
-		if change = e.suspect(v, p); change == nil || e.siblingExplains(v, p) {
+		change = e.suspect(v, p)
+		if change == nil || e.siblingExplains(v, p) {
 			return nil
 		}
 	}

@@ -40,7 +40,8 @@ func credentialList(list []exposure.Credential) string {
 	var kinds []exposure.Kind
 	names := map[exposure.Kind][]string{}
 	for _, c := range list {
-		if kinds = append(kinds, c.Kind); c.Name != "" {
+		kinds = append(kinds, c.Kind)
+		if c.Name != "" {
 			names[c.Kind] = append(names[c.Kind], c.Name)
 		}
 	}

@@ -100,7 +100,8 @@ func (w *world) add(second int, slot uint64, node string, desired, state api.Tas
 
 func (w *world) set(second int, id string, desired, state api.TaskState, err string) {
 	t := model.Clone(w.state.Task(id))
-	if t.DesiredState = desired; state != t.GetStatus().GetState() || err != "" {
+	t.DesiredState = desired
+	if state != t.GetStatus().GetState() || err != "" {
 		t.Status = &api.TaskStatus{State: state, Err: err, Timestamp: timestamppb.New(at(second))}
 	}
 	w.put(second, t)
@@ -314,7 +315,8 @@ func TestCrashLoopBacksOff(t *testing.T) {
 		w.set(now, id, shutdown, failed, "exit 1")
 		id, crashes = w.add(now, 1, "n1", ready, ready), crashes.Add(w.state.Node("n1"))
 		w.put(now, workload.WithTaskLabel(w.state.Task(id), restartdelay.Label, crashes.String()))
-		if now += delay; n >= 2 {
+		now += delay
+		if n >= 2 {
 			w.wantSince(w.want(now-1, health.Down, "crash-loop: , next attempt at "+at(now).UTC().Format(time.RFC3339)+": exit 1"), 1)
 		}
 		w.set(now, id, running, running, "")

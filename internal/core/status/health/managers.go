@@ -35,7 +35,8 @@ func reachable(m *api.RaftMember) bool {
 func (e *evaluation) quorum() *skepv1.Quorum {
 	q := new(skepv1.Quorum)
 	for _, m := range e.Voters {
-		if q.Voters++; reachable(m) {
+		q.Voters++
+		if reachable(m) {
 			q.Reachable++
 		}
 	}

@@ -50,7 +50,8 @@ func (w *world) kill(second int, x lifecycle.Exit, survives bool) {
 	}
 	w.crash(second)
 	for _, t := range slices.Collect(w.state.TasksByService("s")) {
-		if t = model.Clone(t); t.GetStatus().GetState() == failed {
+		t = model.Clone(t)
+		if t.GetStatus().GetState() == failed {
 			_, text := x.Status()
 			reason.SetError(t.GetStatus(), text, x.Reason())
 			w.put(second+30, t)

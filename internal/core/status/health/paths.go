@@ -83,7 +83,8 @@ func pathText(s *store.Snapshot, f *skepv1.PathFault, between nat, pairs, networ
 	}
 	slices.Sort(names)
 	networks := "overlay networks"
-	if names = slices.Compact(names); len(names) > 0 {
+	names = slices.Compact(names)
+	if len(names) > 0 {
 		networks = subject("network", names)
 	}
 	if f.GetLargest() == 0 {

@@ -151,7 +151,8 @@ func (e *evaluation) shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 	counts, summaries := map[Type]int{}, map[Type]*skepv1.Problem{}
 	for _, p := range all {
 		t := Type{p.GetCode(), p.GetSeverity(), p.GetKind()}
-		if counts[t]++; counts[t] <= maxGroups {
+		counts[t]++
+		if counts[t] <= maxGroups {
 			list = append(list, p)
 			continue
 		}
@@ -168,7 +169,8 @@ func (e *evaluation) shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 		p.Headline = fmt.Sprintf("%d more of the type %s", counts[t]-maxGroups, t.Code)
 		p.Text = p.GetHeadline()
 		slices.Sort(p.GetNames())
-		if p.Names = slices.Compact(p.GetNames()); len(p.GetNames()) > 0 {
+		p.Names = slices.Compact(p.GetNames())
+		if len(p.GetNames()) > 0 {
 			p.Text += ": " + FewOf(p.GetNames())
 		}
 		p.Subject = subjectOf(p)

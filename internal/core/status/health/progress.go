@@ -50,7 +50,8 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	for _, s := range slices.Concat(v.slots, v.surplus) {
 		exits = append(exits, e.countTasks(record, s, r)...)
 		if n := state.Node(s.task.GetNodeId()); s.state == serving {
-			if r.Serving++; n.GetStatus().GetState() != api.NodeStatus_READY {
+			r.Serving++
+			if n.GetStatus().GetState() != api.NodeStatus_READY {
 				r.UnresponsiveNode = model.NodeName(n)
 			}
 		}

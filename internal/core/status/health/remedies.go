@@ -54,7 +54,8 @@ func (e *evaluation) addRemedies(problems []*skepv1.Problem) []*skepv1.Problem {
 			}
 			return e.nodeSince(n)
 		}
-		if p.Remedies = a.List(find(a)...); len(p.GetRemedies()) > 0 {
+		p.Remedies = a.List(find(a)...)
+		if len(p.GetRemedies()) > 0 {
 			p.Summary = p.GetText()
 		}
 		for _, r := range p.GetRemedies() {

@@ -23,7 +23,8 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 	var waiting []string
 	total, failure := 0, ""
 	for n := range s.Nodes() {
-		if total++; issuer.Issued(n) {
+		total++
+		if issuer.Issued(n) {
 			continue
 		}
 		name := model.NodeName(n)

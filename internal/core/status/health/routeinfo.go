@@ -184,7 +184,8 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 		if isDown(n) {
 			text = "is down with its node"
 		}
-		if resp.RoutingNodes++; text == "" {
+		resp.RoutingNodes++
+		if text == "" {
 			resp.ServingNodes++
 		} else {
 			failed.Add(text, model.NodeName(n), time.Time{})

@@ -158,10 +158,12 @@ func (e *evaluation) selectSlots(v *service) {
 		}
 	}
 	// Nodes that are down do not count, unless the service has no others.
-	if v.slots = up; len(up) == 0 {
+	v.slots = up
+	if len(up) == 0 {
 		v.slots = lost
 	}
-	if v.total = uint64(len(v.slots)); v.total == 0 { // the orchestrator may not have seen the service yet
+	v.total = uint64(len(v.slots))
+	if v.total == 0 { // the orchestrator may not have seen the service yet
 		for n := range e.State.Nodes() {
 			if eligible(n) && model.TakesTasks(n) {
 				v.total++

@@ -200,7 +200,8 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())
 		s.reason = "node " + model.NodeName(s.down) + " is down"
-		if s.obstacle = e.errorOf(next); s.obstacle != "" {
+		s.obstacle = e.errorOf(next)
+		if s.obstacle != "" {
 			s.reason += "; " + s.obstacle
 		}
 	case e.errorOf(next) != "":

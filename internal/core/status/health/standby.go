@@ -72,7 +72,8 @@ func standbyManagerNotes(e *evaluation) []*skepv1.Problem {
 			services = append(services, g.Slot().GetService())
 		}
 	}
-	if services = slices.Compact(services); len(services) == 0 {
+	services = slices.Compact(services)
+	if len(services) == 0 {
 		return nil
 	}
 	return []*skepv1.Problem{{

@@ -23,7 +23,8 @@ func TestTasksOnNodesOfOtherTeams(t *testing.T) {
 		{"node.id==none", false, []string{"team-nodes: service shop_db: team shop may use no node"}},
 	} {
 		w := newWorld(t, func(s *api.ServiceSpec) {
-			if s.Annotations.Name = "shop_db"; c.volume {
+			s.Annotations.Name = "shop_db"
+			if c.volume {
 				s.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/data"}}
 			}
 		})

@@ -98,7 +98,8 @@ func (e *evaluation) uiRoute() *skepv1.RouteInfo {
 	}
 	info := &skepv1.RouteInfo{Host: c.Host, Certificate: certs.Status(e.State, c, e.now)}
 	for _, n := range routes.RoutingManagers(e.State) {
-		if info.Desired++; !isDown(n) && e.Observed.GetReports()[n.GetId()].GetRouterError() == "" {
+		info.Desired++
+		if !isDown(n) && e.Observed.GetReports()[n.GetId()].GetRouterError() == "" {
 			info.Ready++
 		}
 	}

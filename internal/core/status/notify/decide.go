@@ -90,14 +90,16 @@ func Decide(v View, now time.Time) Plan {
 		r.Rejection, r.RejectedAt = "", nil
 	}
 	note := func(key string) {
-		if p.Since[key] = v.Since[key]; p.Since[key].IsZero() {
+		p.Since[key] = v.Since[key]
+		if p.Since[key].IsZero() {
 			p.Since[key] = now
 		}
 	}
 	present := map[string]bool{}
 	for _, f := range v.Findings {
 		for key := range f.Subjects {
-			if present[key] = true; r.GetOpen()[key] == nil && !f.Urgent && !f.Dormant {
+			present[key] = true
+			if r.GetOpen()[key] == nil && !f.Urgent && !f.Dormant {
 				note(key)
 			}
 		}
@@ -143,7 +145,8 @@ func (p *Plan) takeDue(now time.Time) map[string]bool {
 		times := slices.SortedFunc(maps.Values(p.Since), time.Time.Compare)
 		n, _ := slices.BinarySearchFunc(times, times[0].Add(together+1), time.Time.Compare)
 		last := times[n-1]
-		if p.Wake = last.Add(Delay); p.Wake.After(now) {
+		p.Wake = last.Add(Delay)
+		if p.Wake.After(now) {
 			return due
 		}
 		for key, since := range p.Since {
@@ -170,7 +173,8 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, n
 				continue
 			}
 			a := &skepv1.Announcement{Code: f.Code, Subject: f.Subjects[key], Event: f.Event}
-			if r.Open[key] = a; f.Hourly {
+			r.Open[key] = a
+			if f.Hourly {
 				if isRepeat(r, a, now) {
 					continue
 				}

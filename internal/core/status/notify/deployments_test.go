@@ -30,7 +30,8 @@ func TestVerdictsAreAnnouncedOnce(t *testing.T) {
 	step := func(next deployments.State) string {
 		t.Helper()
 		s, err := state.Update(t.Context(), func(tx *store.Tx) error {
-			if d.State = next; !deployments.IsOpen(d) {
+			d.State = next
+			if !deployments.IsOpen(d) {
 				deployments.End(tx, d, next, "output of the build", nil)
 			}
 			settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "admin.example"}}

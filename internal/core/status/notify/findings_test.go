@@ -22,7 +22,8 @@ func TestWaitingCanariesAreAnnouncedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		view := notify.View{Record: record, Findings: notify.Events(tx.Snapshot()), NewID: func() string { return "id" }}
-		if record = notify.Decide(view, time.Unix(1e9, 0)).Record; len(record.GetQueue()) != min(i, 1) {
+		record = notify.Decide(view, time.Unix(1e9, 0)).Record
+		if len(record.GetQueue()) != min(i, 1) {
 			t.Fatalf("after %q, the messages are %v", state, record.GetQueue())
 		}
 	}

@@ -41,7 +41,8 @@ func TestMemoryKillsAreAnnouncedHourly(t *testing.T) {
 		}
 		record.Queue = nil
 		view := notify.View{Record: record, Findings: notify.MemoryKills(tx.Snapshot(), now), Clock: now, NewID: func() string { return "id" }}
-		if record = notify.Decide(view, now).Record; len(record.GetQueue()) > 0 != c.announced {
+		record = notify.Decide(view, now).Record
+		if len(record.GetQueue()) > 0 != c.announced {
 			t.Errorf("for the kill of %s in minute %d, the messages are %v", c.service, c.minute, record.GetQueue())
 		}
 	}

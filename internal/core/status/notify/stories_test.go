@@ -81,7 +81,8 @@ func (w *story) execute(command string, args []string) {
 			State: api.UpdateStatus_UpdateState(api.UpdateStatus_UpdateState_value[args[1]]), Message: strings.Join(args[2:], " "),
 			StartedAt: s.GetUpdateStatus().GetStartedAt(),
 		}
-		if s.UpdateStatus = u; args[1] == "UPDATING" {
+		s.UpdateStatus = u
+		if args[1] == "UPDATING" {
 			u.StartedAt = timestamppb.New(w.now)
 		}
 	case "mute":

@@ -20,7 +20,8 @@ type (
 
 // worded sets the command and the text of a step from its other fields, and returns it.
 func worded(st *step) *step {
-	if st.Text = precondition(st); st.GetText() != "" {
+	st.Text = precondition(st)
+	if st.GetText() != "" {
 		return st
 	}
 	st.Command = command(st)

@@ -25,7 +25,8 @@ func (t *trial) transfer(tx *store.Tx, st *step) error {
 	if err != nil {
 		return err
 	}
-	if transfer.Id, err = model.NewID(&t.ids); err != nil {
+	transfer.Id, err = model.NewID(&t.ids)
+	if err != nil {
 		return err
 	}
 	if err := transfers.Gather(t.state, transfer); err != nil {
@@ -42,7 +43,8 @@ func (t *trial) transfer(tx *store.Tx, st *step) error {
 		if err := t.begin(store.Begin(t.state, t.state.Index()+1, t.now), proto.CloneOf(transfer), to); err != nil {
 			return err
 		}
-		if to, err = transfers.Place(t.state, placement.Scheduler(t.state, t.state.Tasks()), transfer, nil); err != nil {
+		to, err = transfers.Place(t.state, placement.Scheduler(t.state, t.state.Tasks()), transfer, nil)
+		if err != nil {
 			return err
 		}
 	}

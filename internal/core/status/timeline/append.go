@@ -121,7 +121,8 @@ func coalesce(stored, fresh []*skepv1.Event) []*skepv1.Event {
 	newest := map[string]identity{} // by service
 	next := func(e *skepv1.Event) identity {
 		same, before := identityOf(e), newest[e.GetService()]
-		if same.release = before.release; same != before && (same.code == "service-updated" || same.code == "update-rolled-back") {
+		same.release = before.release
+		if same != before && (same.code == "service-updated" || same.code == "update-rolled-back") {
 			same.release++
 		}
 		newest[e.GetService()] = same
@@ -134,7 +135,8 @@ func coalesce(stored, fresh []*skepv1.Event) []*skepv1.Event {
 	for _, e := range fresh {
 		same := next(e)
 		if i, ok := last[same]; ok && e.GetTime().AsTime().Sub(events[i].GetTime().AsTime()).Abs() <= RepeatWindow {
-			if e.Count += events[i].GetCount(); events[i].GetNode() != e.GetNode() {
+			e.Count += events[i].GetCount()
+			if events[i].GetNode() != e.GetNode() {
 				e.Text, e.Node = same.text, ""
 			}
 			events[i] = nil

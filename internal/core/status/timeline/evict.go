@@ -58,7 +58,8 @@ func evict(s *store.Snapshot, events []*skepv1.Event) []*skepv1.Event {
 	var kept []*skepv1.Event
 	total = 0
 	for _, r := range list[:min(len(list), MaxEvents)] {
-		if total += r.size; total > MaxBytes {
+		total += r.size
+		if total > MaxBytes {
 			break
 		}
 		kept = append(kept, r.event)

@@ -71,7 +71,8 @@ func List(s *store.Snapshot, q Query) []*skepv1.Event {
 				nameHolders(s, e)
 			}
 			if q.matches(e) && visible(s, e) {
-				if list = append(list, e); len(list) == q.Limit {
+				list = append(list, e)
+				if len(list) == q.Limit {
 					return list
 				}
 			}

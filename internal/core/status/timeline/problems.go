@@ -84,7 +84,8 @@ func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time
 	}
 	for _, problem := range recorded(current) {
 		for _, e := range d.beginnings(problem, now) {
-			if present[e.GetProblem()] = true; p.open[e.GetProblem()] == nil {
+			present[e.GetProblem()] = true
+			if p.open[e.GetProblem()] == nil {
 				p.open[e.GetProblem()], events = &openProblem{began: e}, append(events, e)
 			}
 		}
@@ -184,7 +185,8 @@ func hideDetails(e *skepv1.Event) {
 	case problemBegan:
 		e.Text = beganPrefix + summary(e)
 	case problemEnded:
-		if e.Text = "Problem ended: " + summary(e); e.GetLasted() != nil {
+		e.Text = "Problem ended: " + summary(e)
+		if e.GetLasted() != nil {
 			e.Text = "Problem ended after " + e.GetLasted().AsDuration().String() + ": " + summary(e)
 		}
 	}

@@ -43,7 +43,8 @@ func (d *deriver) lostTasks(n *api.Node) {
 			continue
 		}
 		about, code := aboutService(t.GetServiceAnnotations()), tasksLost
-		if about.Node = model.NodeName(n); d.movable(t) {
+		about.Node = model.NodeName(n)
+		if d.movable(t) {
 			code = tasksRescheduled
 		}
 		d.add(about, code, Warning, "")

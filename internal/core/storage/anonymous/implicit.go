@@ -38,7 +38,8 @@ func Name(s *store.Snapshot, old, spec *api.ServiceSpec, declared []string) {
 	}
 	container, dismissed := spec.GetTask().GetContainer(), Dismissed(s, spec.GetAnnotations().GetName())
 	for _, target := range declared {
-		if target = path.Join("/", target); target != "/" && indexAt(container, target) < 0 {
+		target = path.Join("/", target)
+		if target != "/" && indexAt(container, target) < 0 {
 			container.Mounts = append(container.Mounts, &api.Mount{Type: api.Mount_VOLUME, Target: target})
 		}
 	}

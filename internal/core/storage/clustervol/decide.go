@@ -60,7 +60,8 @@ func Decide(view View, now time.Time) model.Plan {
 	if !failing(d.v) {
 		setNote(d.v, failingKey, "")
 	}
-	if p.Wake = d.wake; !proto.Equal(old, d.v) {
+	p.Wake = d.wake
+	if !proto.Equal(old, d.v) {
 		p.Changes = append(p.Changes, model.Change{Kind: model.Update, Object: d.v})
 	}
 	return p

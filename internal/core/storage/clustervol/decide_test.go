@@ -77,7 +77,8 @@ func (w *world) apply(changes []model.Change) {
 		case *api.Task:
 			w.tasks[o.GetId()] = o
 		case *api.Volume:
-			if w.volume = o; c.Kind == model.Remove {
+			w.volume = o
+			if c.Kind == model.Remove {
 				w.volume = nil
 			}
 		}
@@ -104,7 +105,8 @@ func (w *world) call(stored bool) {
 		return
 	}
 	c := calls[0]
-	if w.attached[c.DriverNodeID] = true; c.Action == Detach {
+	w.attached[c.DriverNodeID] = true
+	if c.Action == Detach {
 		delete(w.attached, c.DriverNodeID)
 	}
 	if stored {
@@ -172,7 +174,8 @@ func TestNeverAttachedTwice(t *testing.T) {
 				}
 			},
 			"wait": func(*rapid.T) {
-				if w.now = w.now.Add(20 * time.Second); w.nodes["c"] == nil && w.now.Sub(w.removed["c"]) >= nodespec.FenceLease {
+				w.now = w.now.Add(20 * time.Second)
+				if w.nodes["c"] == nil && w.now.Sub(w.removed["c"]) >= nodespec.FenceLease {
 					delete(w.writing, "c")
 				}
 			},
@@ -242,7 +245,8 @@ func TestRejoinedNodeWaitsForItsOldAttachment(t *testing.T) {
 		w.decide()
 		w.call(true)
 		w.work("b")
-		if w.now = w.now.Add(15 * time.Second); w.writing["b"] && !w.attached["host-a"] {
+		w.now = w.now.Add(15 * time.Second)
+		if w.writing["b"] && !w.attached["host-a"] {
 			t.Fatal("the volume was detached while the node writes")
 		}
 	}
@@ -282,7 +286,8 @@ func TestRemovalOfVolumeThatMayExist(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld()
-			if w.volume.VolumeInfo = nil; Recorded(w.volume, create) {
+			w.volume.VolumeInfo = nil
+			if Recorded(w.volume, create) {
 				t.Error("the volume may be created before the intent is stored")
 			}
 			if c.requested {

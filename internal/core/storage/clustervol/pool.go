@@ -34,7 +34,8 @@ func NewPool(node func(id string) *api.Node) *Pool {
 
 // SetVolume adds or replaces a volume. A nil volume removes the one with the ID.
 func (p *Pool) SetVolume(id string, v *api.Volume) {
-	if p.volumes[id] = v; v == nil {
+	p.volumes[id] = v
+	if v == nil {
 		delete(p.volumes, id)
 	}
 }

@@ -57,7 +57,8 @@ func Controller(nodes iter.Seq[*api.Node], v *api.Volume) *api.Node {
 	wanted := v.GetSpec().GetAccessibilityRequirements()
 	rank := func(n *api.Node) (rank int) {
 		for _, list := range [][]*api.Topology{v.GetVolumeInfo().GetAccessibleTopology(), wanted.GetRequisite(), wanted.GetPreferred()} {
-			if rank *= 2; !within(driverOn(n, Driver(v)), list) {
+			rank *= 2
+			if !within(driverOn(n, Driver(v)), list) {
 				rank++
 			}
 		}

@@ -77,7 +77,8 @@ func Release(tx *store.Tx, random io.Reader, nodeID string, places []string) err
 			continue
 		}
 		var err error
-		if h.Places = slices.DeleteFunc(h.Places, isReleased); len(h.GetPlaces()) == 0 {
+		h.Places = slices.DeleteFunc(h.Places, isReleased)
+		if len(h.GetPlaces()) == 0 {
 			err = Remove(tx, h.GetOwner(), h.GetId())
 		} else {
 			err = Put(tx, random, h)

@@ -33,7 +33,8 @@ func StaleMounts(spec *api.ServiceSpec, nodes iter.Seq[*api.Node]) (texts []stri
 			}
 		}
 		slices.Sort(names)
-		if names = slices.Compact(names); len(names) > 0 {
+		names = slices.Compact(names)
+		if len(names) > 0 {
 			texts = append(texts, fmt.Sprintf("service %s mounts %s, which is stale on node %s: it has the data of a Docker Engine that "+
 				"does not run. Rename that directory there and run `skep restart %[1]s`; the mount then leads to Skep's data",
 				spec.GetAnnotations().GetName(), dir, strings.Join(names[:min(len(names), maxStaleNodes)], ", ")))

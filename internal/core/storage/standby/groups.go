@@ -83,7 +83,8 @@ func (g Group) dependsOn(b *skepv1.Standby) bool {
 
 func newGroup(s *store.Snapshot, gatherer *transfers.Gatherer, slot *skepv1.SlotVolumes, config Config, records []*skepv1.Standby) Group {
 	g := Group{Config: config, Failover: transfers.FailoverOf(slot)}
-	if g.Refusal = gatherer.Gather(g.Failover); g.Refusal == nil {
+	g.Refusal = gatherer.Gather(g.Failover)
+	if g.Refusal == nil {
 		g.Refusal = checkIdentity(s, g.Failover)
 	}
 	g.Newest = transfers.NewestAmong(s, records, g.Failover)

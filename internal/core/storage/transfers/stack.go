@@ -58,7 +58,8 @@ func CheckStackIdle(s *store.Snapshot, stack string) error {
 func BeginGroup(tx *store.Tx, random io.Reader, list []*skepv1.VolumeTransfer) error {
 	stack := list[0].GetGroup().GetStack()
 	id, err := model.NewID(random) // it names the stack's hold, so it must not be that of a part, which may have a hold too
-	if err = cmp.Or(err, CheckStackIdle(tx.Snapshot(), stack)); err != nil {
+	err = cmp.Or(err, CheckStackIdle(tx.Snapshot(), stack))
+	if err != nil {
 		return err
 	}
 	firstID := cmp.Or(list[0].GetGroup().GetFirstId(), id)

@@ -109,14 +109,16 @@ func (w *world) task(service string, slot uint64, node string) {
 // plan returns the move of slot 1 of a service for a drain.
 func (w *world) plan(service string) (*skepv1.VolumeTransfer, error) {
 	t, err := transfers.New(w.s, skepv1.VolumeTransfer_MOVE, &skepv1.Slot{Service: service, Slot: 1})
-	if t.Id, t.Drain = "move-"+service, true; err == nil {
+	t.Id, t.Drain = "move-"+service, true
+	if err == nil {
 		err = transfers.Gather(w.s, t)
 	}
 	if err != nil {
 		return nil, err
 	}
 	to, err := transfers.Place(w.s, sched.New(w.s.Nodes(), w.s.Tasks()), t, nil)
-	if t.ToNodeId, t.To = to.GetId(), to.GetId(); err != nil {
+	t.ToNodeId, t.To = to.GetId(), to.GetId()
+	if err != nil {
 		return nil, err
 	}
 	for _, v := range t.GetVolumes() {

@@ -42,7 +42,8 @@ type Result struct {
 // Assign makes a slot use the volumes and directories of a node.
 func (c Command) Assign(req *skepv1.AssignVolumesRequest) (r Result, err error) {
 	s := c.Tx.Snapshot()
-	if r.Before, err = Select(s, req.GetSelector()); err != nil {
+	r.Before, err = Select(s, req.GetSelector())
+	if err != nil {
 		return r, err
 	}
 	slot := r.Before[0]
@@ -53,16 +54,19 @@ func (c Command) Assign(req *skepv1.AssignVolumesRequest) (r Result, err error) 
 	if err := c.checkOwner(slot); err != nil {
 		return r, err
 	}
-	if r.Node, err = volumes.NodeNamed(s, req.GetNode()); err != nil {
+	r.Node, err = volumes.NodeNamed(s, req.GetNode())
+	if err != nil {
 		return r, err
 	}
 	if err := transfers.CheckAssignment(s, slot, r.Node); err != nil {
 		return r, err
 	}
-	if r.Assignment, err = volumes.Assign(c.Tx, c.Random, slot, r.Node); err != nil {
+	r.Assignment, err = volumes.Assign(c.Tx, c.Random, slot, r.Node)
+	if err != nil {
 		return r, err
 	}
-	if r.Kept, err = c.checkStandby(req.GetSelector(), slot); err != nil {
+	r.Kept, err = c.checkStandby(req.GetSelector(), slot)
+	if err != nil {
 		return r, err
 	}
 	assigned := transfers.Record(c.Tx.Snapshot(), slot)
@@ -77,7 +81,8 @@ func (c Command) Assign(req *skepv1.AssignVolumesRequest) (r Result, err error) 
 
 // Release lets slots start on any node, without their data.
 func (c Command) Release(selector *skepv1.SlotSelector) (r Result, err error) {
-	if r.Before, err = Select(c.Tx.Snapshot(), selector); err != nil {
+	r.Before, err = Select(c.Tx.Snapshot(), selector)
+	if err != nil {
 		return r, err
 	}
 	for _, slot := range r.Before {
@@ -87,7 +92,8 @@ func (c Command) Release(selector *skepv1.SlotSelector) (r Result, err error) {
 		if err := c.unscoped(func() error { return recoveries.Release(c.Tx, c.Random, slot.GetService(), slot.GetSlot()) }); err != nil {
 			return r, err
 		}
-		if r.Kept, err = c.checkStandby(selector, slot); err != nil {
+		r.Kept, err = c.checkStandby(selector, slot)
+		if err != nil {
 			return r, err
 		}
 	}

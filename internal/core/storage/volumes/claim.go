@@ -44,7 +44,8 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 		wait = cmp.Or(wait, c.compare(m, ids[m.name]), c.refuseSuperseded(m, ids[m.name]))
 	}
 	if c.foundReplaced && wait == "" { // the home may be another one now
-		if at = rs.locate(service.GetSpec(), t); at.excludes(node.GetId()) {
+		at = rs.locate(service.GetSpec(), t)
+		if at.excludes(node.GetId()) {
 			return "its data is on node " + at.Hostname, errors.Join(rs.save(tx, random), evict(tx, t))
 		}
 		wait = at.Undecided
@@ -112,7 +113,8 @@ func (c *claim) compare(m mount, id string) (wait string) {
 	if here.GetId() != "" && here.GetId() != id {
 		consumers := slices.DeleteFunc(consumersOn(r, here.GetNodeId()), func(u *consumer) bool { return !c.misses(u) })
 		if u := first(consumers, (*consumer).GetProtected); u != nil {
-			if here.Lost = true; volumespec.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
+			here.Lost = true
+			if volumespec.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
 				return ""
 			}
 			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: `skep explain %s` says what to do",

@@ -44,7 +44,8 @@ func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
 			"or start without the data with `skep volume release " + SlotName(slot) + "`"}
 	}
 	for _, u := range uses {
-		if u.Hold = hold; u.GetUnmounted() && len(inUse(uses)) < len(uses) {
+		u.Hold = hold
+		if u.GetUnmounted() && len(inUse(uses)) < len(uses) {
 			u.Hold = nil
 		}
 	}

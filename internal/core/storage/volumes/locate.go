@@ -111,7 +111,8 @@ func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	at.NodeID, at.Hostname, at.Volume = best.copy.GetNodeId(), best.copy.GetHostname(), best.copy.GetName()
 	at.Required = best.required || best.copy == nil && q.protected
 	at.Known = at.Known || best.copy != nil
-	if at.Shared = append(at.Shared, q.directories()...); best.copy == nil && len(at.Shared) > 0 {
+	at.Shared = append(at.Shared, q.directories()...)
+	if best.copy == nil && len(at.Shared) > 0 {
 		at.Peers = func() Peers { return q.peers(at.Shared) }
 	}
 	return at
@@ -131,7 +132,8 @@ func (q *query) staysWithUnmounted(uses []use) bool {
 // weight orders the choices for the volumes of one task by which decides its node.
 func (c choice) weight() (n int) {
 	for _, counts := range []bool{c.required, !c.readOnly, c.own, true} {
-		if n *= 2; counts && c.copy != nil {
+		n *= 2
+		if counts && c.copy != nil {
 			n++
 		}
 	}

@@ -89,7 +89,8 @@ func (q *query) conflict(a, b choice) *Question {
 func (rs *recordSet) describe(copies ...*nodeCopy) string {
 	texts := make([]string, len(copies))
 	for i, c := range copies {
-		if texts[i] = "node " + c.GetHostname(); c.GetLost() {
+		texts[i] = "node " + c.GetHostname()
+		if c.GetLost() {
 			texts[i] += " (deleted or replaced)"
 		} else if rs.s.Node(c.GetNodeId()) == nil {
 			texts[i] += " (no longer in the swarm)"

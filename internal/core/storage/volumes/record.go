@@ -72,7 +72,8 @@ func bind(u *consumer, c *nodeCopy) {
 		u.NodeId, u.Accepted, u.Assigned = c.GetNodeId(), false, false
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == c.GetNodeId() })
 	}
-	if u.Unconfirmed = false; writes(u) {
+	u.Unconfirmed = false
+	if writes(u) {
 		c.Found, c.Empty, c.Seeded, c.MeasuredAt, c.Bytes, c.WrittenAt = false, false, false, nil, 0, nil
 		c.Rejoined = false
 	}

@@ -77,7 +77,8 @@ func (rs *recordSet) standsFor(r *record, slot Slot) (score int) {
 		spec.GetReplicated() != nil,
 		rs.position(slot) <= 1,
 	} {
-		if score *= 2; counts {
+		score *= 2
+		if counts {
 			score++
 		}
 	}

@@ -55,7 +55,8 @@ func (a *assignment) failBack(slot, assigned Slot) (names []string) {
 		reinstate(r, old)
 		leave(u.consumer, from, a.now, false) // it has the writes since the failover
 		moved := rebind(r, from, old, func(*consumer) bool { return true })
-		if names = append(names, r.GetName()); from == homeOf(r) {
+		names = append(names, r.GetName())
+		if from == homeOf(r) {
 			setHome(r, old)
 		}
 		for _, o := range moved {

@@ -37,7 +37,8 @@ func Check(s *store.Snapshot, service *api.Service) error {
 			return fmt.Errorf("label %s makes a cycle through %s, in which each service waits for another: remove it from one of them",
 				workload.WithLabel, strings.Join(slices.Sorted(maps.Keys(needed)), ", "))
 		}
-		if needed[follower] = true; !needed[name] {
+		needed[follower] = true
+		if !needed[name] {
 			continue
 		}
 		for _, a := range slices.Sorted(maps.Keys(needed)) {

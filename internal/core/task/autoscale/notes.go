@@ -64,7 +64,8 @@ func (p *Plan) untilShrinking() time.Duration {
 // Blind describes a measure that has had no figures for too long, and returns for how long. text is empty if there is
 // none.
 func (p *Plan) Blind() (text string, lasted time.Duration) {
-	if lasted = p.Memory.at.Sub(p.Memory.blind); p.Memory.blind.IsZero() || lasted < blindAfter {
+	lasted = p.Memory.at.Sub(p.Memory.blind)
+	if p.Memory.blind.IsZero() || lasted < blindAfter {
 		return "", 0
 	}
 	if p.blindToCPU() {

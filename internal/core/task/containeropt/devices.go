@@ -141,7 +141,8 @@ func ReadGPUs(value string) (*GPUs, error) {
 		last = key
 		switch key {
 		case "count":
-			if g.Count, err = gpuCount(v); err != nil {
+			g.Count, err = gpuCount(v)
+			if err != nil {
 				return nil, bad
 			}
 		case "device":

@@ -218,7 +218,8 @@ func splitList(value string) ([]string, error) {
 		return nil, model.Errorf(model.Invalid, "it has no value")
 	}
 	for i, v := range values {
-		if values[i] = strings.TrimSpace(v); values[i] == "" {
+		values[i] = strings.TrimSpace(v)
+		if values[i] == "" {
 			return nil, model.Errorf(model.Invalid, "one of its values is empty")
 		}
 	}

@@ -22,7 +22,8 @@ var hostHeader = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,253}(:[0-9]{1,5})?$`)
 // probeHost returns a parser for the Host header of a probe.
 func probeHost(to *string) func(string) error {
 	return func(value string) error {
-		if *to = strings.TrimSpace(value); !hostHeader.MatchString(*to) {
+		*to = strings.TrimSpace(value)
+		if !hostHeader.MatchString(*to) {
 			return model.Errorf(model.Invalid, "must be a host name in ASCII, such as shop.example.com")
 		}
 		return nil

@@ -15,7 +15,8 @@ import (
 
 func truth(to *bool) func(string) error {
 	return func(value string) (err error) {
-		if *to, err = strconv.ParseBool(value); err != nil {
+		*to, err = strconv.ParseBool(value)
+		if err != nil {
 			return model.Errorf(model.Invalid, "must be true or false")
 		}
 		return nil

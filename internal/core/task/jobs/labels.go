@@ -74,7 +74,8 @@ func readSettings(labels map[string]string) (settings, error) {
 		late: cmp.Or(duration(LateLabel), defaultLate), timeout: duration(TimeoutLabel),
 	}
 	var err error
-	if s.schedule, err = cron.Parse(labels[workload.ScheduleLabel], labels[ZoneLabel]); err != nil {
+	s.schedule, err = cron.Parse(labels[workload.ScheduleLabel], labels[ZoneLabel])
+	if err != nil {
 		err = fmt.Errorf("label %s=%s: %w", workload.ScheduleLabel, labels[workload.ScheduleLabel], err)
 	}
 	return s, err

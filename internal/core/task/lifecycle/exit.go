@@ -165,7 +165,8 @@ func QuoteStart(message string, secrets []string) string {
 func oneLine(output string, secrets []string) string {
 	for _, secret := range secrets {
 		for line := range strings.Lines(secret) {
-			if line = strings.TrimSpace(line); len(line) >= minSecret {
+			line = strings.TrimSpace(line)
+			if len(line) >= minSecret {
 				output = strings.ReplaceAll(output, line, "[secret]")
 			}
 		}

@@ -103,7 +103,8 @@ func (g *growth) printf(format string, args ...any) (string, error) {
 				length, number = length+number, 0
 			}
 		}
-		if length += number; length > g.left {
+		length += number
+		if length > g.left {
 			return "", errTooLong()
 		}
 	}

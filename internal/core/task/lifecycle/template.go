@@ -209,7 +209,8 @@ func eachMountTemplate(mount *api.Mount, f func(string) (string, error)) error {
 	mount.Source, mount.Target = source, target
 	for _, m := range []map[string]string{mount.GetVolumeOptions().GetLabels(), mount.GetVolumeOptions().GetDriverConfig().GetOptions()} {
 		for _, k := range slices.Sorted(maps.Keys(m)) {
-			if m[k], err = f(m[k]); err != nil {
+			m[k], err = f(m[k])
+			if err != nil {
 				return fmt.Errorf("expanding volume option %q: %w", k, err)
 			}
 		}

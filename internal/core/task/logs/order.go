@@ -52,7 +52,8 @@ func (o *Order) End(id int) {
 	if !had {
 		return
 	}
-	if o.sources[i].away = true; len(o.sources[i].queue) == 0 {
+	o.sources[i].away = true
+	if len(o.sources[i].queue) == 0 {
 		o.sources = slices.Delete(o.sources, i, i+1)
 	}
 }

@@ -69,7 +69,8 @@ func (w *work) monitored(slots []*slot) bool {
 		}
 		for _, i := range s.live() {
 			if w.inRollout(i) && i.GetStatus().GetState() == api.TaskState_RUNNING {
-				if works = w.outlasted(i); !works {
+				works = w.outlasted(i)
+				if !works {
 					return false
 				}
 			}

@@ -28,7 +28,8 @@ func (w *work) judgeRoutes(slots []*slot) (rolledBack bool) {
 		return false
 	}
 	rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_ROUTE_FAILED, nil, why))
-	if w.verdictDeferred = w.SiblingRestarts != nil && w.SiblingRestarts(); w.verdictDeferred {
+	w.verdictDeferred = w.SiblingRestarts != nil && w.SiblingRestarts()
+	if w.verdictDeferred {
 		return false
 	}
 	if config.GetFailureAction() == api.UpdateConfig_ROLLBACK && w.canRollBack() {

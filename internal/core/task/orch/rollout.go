@@ -78,7 +78,8 @@ func (w *work) judge(slots []*slot, dirty int) (rolledBack bool) {
 	var failedSlots, retried []*slot
 	for _, s := range slots {
 		n := w.countFailures(s)
-		if fresh += n; n > 0 {
+		fresh += n
+		if n > 0 {
 			retried = append(retried, s)
 		}
 		if slices.ContainsFunc(s.tasks, func(i *item) bool { return w.inRollout(i) && counted(i.Task) }) && !w.hasRun(s) {
@@ -178,7 +179,8 @@ func (w *work) rollBack() {
 	restored, kept := w.Restored()
 	s.Spec, s.SpecVersion = restored, NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
-	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
+	w.Most = w.mostOf(s.GetSpec())
+	if w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())
 		s.GetSpec().GetReplicated().Replicas = max(1, *w.Most)
 	}

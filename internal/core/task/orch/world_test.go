@@ -354,7 +354,8 @@ func (w *world) apply(changes []model.Change, verbose bool) {
 // applyRollouts stores the record, and logs the verdicts that Docker's update status does not show.
 func (w *world) applyRollouts(kind model.ChangeKind, record *api.Resource, verbose bool) {
 	old := rollout.Current(rollout.Records().Decode(w.rollouts))
-	if w.rollouts = record; kind == model.Remove {
+	w.rollouts = record
+	if kind == model.Remove {
 		w.rollouts = nil
 	}
 	r := rollout.Current(rollout.Records().Decode(w.rollouts))

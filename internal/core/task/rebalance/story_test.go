@@ -101,7 +101,8 @@ func (w *world) run(words []string) []string {
 			model.Change{Kind: model.Create, Object: fresh})
 	case "stop", "end":
 		t := model.Clone(w.named(args[0]))
-		if t.DesiredState = api.TaskState_SHUTDOWN; words[0] == "end" {
+		t.DesiredState = api.TaskState_SHUTDOWN
+		if words[0] == "end" {
 			w.replace(w.named(args[0]), "")
 		} else {
 			w.apply(model.Change{Kind: model.Update, Object: t})
@@ -213,7 +214,8 @@ func (w *world) schedule() {
 	for s := w.view().Scheduler(w.state.Tasks()); s.Pending(); {
 		for _, c := range s.Schedule(w.now).Changes {
 			t := model.Clone(c.Object.(*api.Task))
-			if t.Meta = w.state.Task(t.GetId()).GetMeta(); t.GetStatus().GetState() == api.TaskState_ASSIGNED {
+			t.Meta = w.state.Task(t.GetId()).GetMeta()
+			if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
 				t.Status.State = api.TaskState_RUNNING
 				w.checkApart(t)
 			}

@@ -24,7 +24,8 @@ func Regression(before, after []*skepv1.RouteResponses, again bool) *skepv1.Fail
 		var paths, responses tally
 		var evidence uint32
 		for _, p := range old.compare(route, maxAge) {
-			if paths, responses = paths.plus(p.urls.vote()), responses.plus(p.responses); p.urls.fails() {
+			paths, responses = paths.plus(p.urls.vote()), responses.plus(p.responses)
+			if p.urls.fails() {
 				evidence += p.evidence
 			}
 		}

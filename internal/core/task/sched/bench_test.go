@@ -50,7 +50,8 @@ func BenchmarkPlace(b *testing.B) {
 				for b.Loop() {
 					task := testTask(fmt.Sprintf("s%d", placed/c.life), uint64(placed%c.life)+1, c.change...)
 					s.setTask(task)
-					if placed++; placed%c.batch == 0 {
+					placed++
+					if placed%c.batch == 0 {
 						s.Schedule(epoch())
 					}
 				}

@@ -42,7 +42,8 @@ func (s *State) giveVolumes(t *api.Task, n *node) {
 	if r == nil {
 		return
 	}
-	if t.Volumes, _ = r.On(n.Node); s.pool.Fenced(t) {
+	t.Volumes, _ = r.On(n.Node)
+	if s.pool.Fenced(t) {
 		model.SetTaskLabel(t, volumespec.VolumeFenceLabel, "true")
 	}
 }

@@ -245,7 +245,8 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 			}
 		case "network":
 			driver, subnet, found := strings.Cut(value, ",")
-			if task.Networks = networkWith(driver); found {
+			task.Networks = networkWith(driver)
+			if found {
 				task.Networks = networkWith(driver, subnet)
 			}
 		case "stay":

@@ -63,7 +63,8 @@ func (s *State) forgetHome(t *api.Task) {
 // Volumes sets the function that returns where a task has its data. Set again if its results may have changed, to retry
 // pending tasks.
 func (s *State) Volumes(locate func(*api.Task) volumes.Location, again bool) {
-	if s.locate = locate; again {
+	s.locate = locate
+	if again {
 		s.tryAll()
 	}
 }
@@ -99,7 +100,8 @@ func (s *State) home(t *api.Task) *home {
 	if n := s.nodes[last.GetNodeId()]; n != nil && !h.Known && followsLast {
 		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay
 	}
-	if h.node = s.nodes[h.NodeID]; h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
+	h.node = s.nodes[h.NodeID]
+	if h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
 		return nil
 	}
 	if hasImplicit && h.node != nil && !volumespec.OptsOutOfStay(t.GetServiceAnnotations()) {

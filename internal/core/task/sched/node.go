@@ -145,7 +145,8 @@ func (n *node) count(t *api.Task, sign int) {
 		n.total += sign
 		counts = n.byService
 	}
-	if counts[t.GetServiceId()] += sign; counts[t.GetServiceId()] <= 0 {
+	counts[t.GetServiceId()] += sign
+	if counts[t.GetServiceId()] <= 0 {
 		delete(counts, t.GetServiceId())
 	}
 }
@@ -241,7 +242,8 @@ func (n *node) fail(r revision, latest failure) {
 	}
 	for other, list := range n.failures {
 		list = slices.DeleteFunc(list, func(f failure) bool { return latest.at.Sub(f.at) >= failureWindow })
-		if n.failures[other] = list; len(list) == 0 {
+		n.failures[other] = list
+		if len(list) == 0 {
 			delete(n.failures, other)
 		}
 	}

@@ -234,7 +234,8 @@ func (s *State) tally(service string, old, now int) {
 	}
 	if old > 0 {
 		t.nodes--
-		if t.by[old]--; t.by[old] == 0 {
+		t.by[old]--
+		if t.by[old] == 0 {
 			delete(t.by, old)
 		}
 	}

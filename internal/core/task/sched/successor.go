@@ -86,7 +86,8 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 		pipe = slices.Insert(pipe, 0, only)
 	default:
 		fresh := append(slices.Clone(pipe), h.avoidance())
-		if n = s.forNewVolumes(t, h, fresh, own, now); n == nil {
+		n = s.forNewVolumes(t, h, fresh, own, now)
+		if n == nil {
 			n = s.choose(t, fresh, own, now)
 		}
 		if h.Required {

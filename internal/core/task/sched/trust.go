@@ -8,7 +8,8 @@ import (
 // Trust sets the function that returns why a service's image must not run, or "" if it may. Set again if its results
 // may have changed, to retry pending tasks.
 func (s *State) Trust(untrusted func(service, image string) string, again bool) {
-	if s.untrusted = untrusted; again {
+	s.untrusted = untrusted
+	if again {
 		s.tryAll()
 	}
 }

@@ -139,10 +139,12 @@ func checkNameServer(text string) error {
 
 // Owner returns the user and the group of the file of a secret or a config, which may be nil.
 func Owner(file *api.FileTarget) (uid, gid int, err error) {
-	if uid, err = strconv.Atoi(cmp.Or(file.GetUid(), "0")); err != nil {
+	uid, err = strconv.Atoi(cmp.Or(file.GetUid(), "0"))
+	if err != nil {
 		return 0, 0, model.Invalidf("file %s: uid %q is not a number", file.GetName(), file.GetUid())
 	}
-	if gid, err = strconv.Atoi(cmp.Or(file.GetGid(), "0")); err != nil {
+	gid, err = strconv.Atoi(cmp.Or(file.GetGid(), "0"))
+	if err != nil {
 		return 0, 0, model.Invalidf("file %s: gid %q is not a number", file.GetName(), file.GetGid())
 	}
 	return uid, gid, nil

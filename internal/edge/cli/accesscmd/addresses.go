@@ -47,7 +47,8 @@ func connectedHost(ctx context.Context, hosts []string, daemon string) string {
 			break
 		}
 	}
-	if host = strings.TrimSuffix(host, "."); !users.IsRemoteHost(host) {
+	host = strings.TrimSuffix(host, ".")
+	if !users.IsRemoteHost(host) {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)

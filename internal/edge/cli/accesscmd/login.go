@@ -122,7 +122,8 @@ func (o *loginOptions) signIn(
 	req := &skepv1.SignInRequest{User: file.User, Csr: csr}
 	var grant *idtoken.Grant
 	if signin.ForPeople(file.Provider) {
-		if grant, err = o.source.ofPerson(ctx, a, file, csr); err != nil {
+		grant, err = o.source.ofPerson(ctx, a, file, csr)
+		if err != nil {
 			return nil, err
 		}
 		req.Code = grant.Code

@@ -72,7 +72,8 @@ func exchangeToken(
 		if last == nil {
 			printWarnings(a, []string{fmt.Sprintf("retrying for %s: %v", timeout, err)})
 		}
-		if last = err; delay.Wait(ctx) != nil {
+		last = err
+		if delay.Wait(ctx) != nil {
 			return nil, last
 		}
 	}

@@ -93,7 +93,8 @@ func (o *providerOptions) read(c *cobra.Command, a *cmdutil.App) (err error) {
 		return errors.New("--client-secret-file and --no-client-secret exclude each other")
 	}
 	if resetsCA := o.req.GetReplace() && o.caFile == ""; c.Flags().Changed("ca-file") && !resetsCA {
-		if p.Ca, err = readCAFile(o.caFile); err != nil {
+		p.Ca, err = readCAFile(o.caFile)
+		if err != nil {
 			return err
 		}
 	}
@@ -167,7 +168,8 @@ func readCAFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--ca-file: %w", err)
 	}
-	if data = pki.NormalizePEM(data); len(data) == 0 {
+	data = pki.NormalizePEM(data)
+	if len(data) == 0 {
 		return nil, fmt.Errorf("--ca-file: %s has no certificate: name a file in PEM format", path)
 	}
 	return data, nil

@@ -32,7 +32,8 @@ login files and sessions of its users remain valid. If the provider refuses the 
 					"with --replace and --client-secret-file", given[0])
 			}
 			req := &skepv1.AddProviderRequest{Provider: p, Replace: true}
-			if req.ClientSecret, err = loadClientSecret(a, p, secretFile); err != nil {
+			req.ClientSecret, err = loadClientSecret(a, p, secretFile)
+			if err != nil {
 				return err
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, req), func(*skepv1.ProviderInfo) error {

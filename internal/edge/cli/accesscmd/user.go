@@ -162,7 +162,8 @@ func userPreview(ctx context.Context, a *cmdutil.App, u *skepv1.User) error {
 		return err
 	}
 	p := new(skepv1.SwarmPolicy)
-	if p.Teams, err = a.Teams(ctx); err != nil {
+	p.Teams, err = a.Teams(ctx)
+	if err != nil {
 		return err
 	}
 	for _, team := range u.GetTeams() {

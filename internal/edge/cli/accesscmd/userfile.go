@@ -95,7 +95,8 @@ func newKey() (keyPEM, csr []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if csr, err = pki.NewCSR(rand.Reader, key); err != nil {
+	csr, err = pki.NewCSR(rand.Reader, key)
+	if err != nil {
 		return nil, nil, err
 	}
 	keyPEM, err = pki.EncodeKey(key)

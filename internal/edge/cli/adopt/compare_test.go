@@ -19,11 +19,13 @@ func TestIgnoresPorts(t *testing.T) {
 	if !ignoresPorts(c) {
 		t.Error("a port that is not in effect is not found")
 	}
-	if c.HostConfig.NetworkMode = "none"; ignoresPorts(c) {
+	c.HostConfig.NetworkMode = "none"
+	if ignoresPorts(c) {
 		t.Error("a container without a network is expected to publish ports")
 	}
 	c.HostConfig.NetworkMode = ""
-	if c.NetworkSettings.Ports = ports; ignoresPorts(c) {
+	c.NetworkSettings.Ports = ports
+	if ignoresPorts(c) {
 		t.Error("a published port counts as ignored")
 	}
 }

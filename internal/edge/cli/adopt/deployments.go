@@ -91,7 +91,8 @@ const headStart = 30 * time.Second
 func (a *Adoption) startProjects(ctx context.Context) error {
 	errs := make([]error, len(a.deployments))
 	for i, d := range a.deployments { // the failure of one must not keep the others down
-		if errs[i] = d.Start(ctx); errs[i] == nil && i < len(a.deployments)-1 {
+		errs[i] = d.Start(ctx)
+		if errs[i] == nil && i < len(a.deployments)-1 {
 			limited, cancel := context.WithTimeout(ctx, headStart)
 			_ = d.AwaitStart(limited) // Wait judges the project
 			cancel()

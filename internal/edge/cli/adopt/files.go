@@ -39,7 +39,8 @@ func (p *project) load(ctx context.Context, o compose.Options, services []string
 		if err != nil {
 			return err
 		}
-		if o.Files = files; len(o.EnvFiles) == 0 {
+		o.Files = files
+		if len(o.EnvFiles) == 0 {
 			o.EnvFiles = envFiles
 		}
 	}

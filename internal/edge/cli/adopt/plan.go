@@ -70,7 +70,8 @@ func newPlan(ctx context.Context, docker, node Engine, o Options) (plan, error) 
 		}
 	}
 	var err error
-	if p.all, err = listContainers(ctx, docker.API); err != nil {
+	p.all, err = listContainers(ctx, docker.API)
+	if err != nil {
 		return p, err
 	}
 	for _, name := range o.Projects {

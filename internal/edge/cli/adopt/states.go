@@ -29,7 +29,8 @@ func (p *project) findRunning(ctx context.Context, node Engine, skep *skepclient
 			return fmt.Errorf("list the services of stack %s: %w", p.name, err)
 		}
 		p.onSkep = list.Items
-		if p.record, err = deploy.ImportedProject(ctx, skep, p.name); err != nil {
+		p.record, err = deploy.ImportedProject(ctx, skep, p.name)
+		if err != nil {
 			return err
 		}
 	}

@@ -76,7 +76,8 @@ func (f *failover) replace(ctx context.Context) (*link, error) {
 	}
 	if time.Since(f.failedAt) > failurePause {
 		// A short timeout of the request must not restart the choice again and again.
-		if f.failure = f.choose(context.WithoutCancel(ctx)); f.failure != nil {
+		f.failure = f.choose(context.WithoutCancel(ctx))
+		if f.failure != nil {
 			f.failedAt = time.Now()
 		}
 	}

@@ -55,7 +55,8 @@ func startDaemon(t *testing.T, kind string) *daemon {
 		}
 		info := info
 		if d.isCutOff.Load() {
-			if info.Swarm.Cluster = nil; strings.HasSuffix(r.URL.Path, "/swarm") {
+			info.Swarm.Cluster = nil
+			if strings.HasSuffix(r.URL.Path, "/swarm") {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 		}
@@ -139,13 +140,15 @@ func TestChangeIsNotRepeated(t *testing.T) {
 	}
 	wantThird("the next request")
 	a, stderr = appFor(t, config, daemons...)
-	if d, err = a.Manager(t.Context()); err != nil {
+	d, err = a.Manager(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
 	wantThird("the next command")
 
 	a, _ = appFor(t, config, daemons...)
-	if d, err = a.Connect(); err != nil {
+	d, err = a.Connect()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if info, err := d.Info(t.Context(), client.InfoOptions{}); err == nil {

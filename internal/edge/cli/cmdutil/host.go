@@ -142,7 +142,8 @@ func (a *App) Manager(ctx context.Context) (*client.Client, error) {
 	if client.IsErrConnectionFailed(err) {
 		return nil, Unreachable(c, err)
 	}
-	if a.isManager = err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable; a.isManager {
+	a.isManager = err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable
+	if a.isManager {
 		return c, nil
 	}
 	c, _, err = a.ManagerInfo(ctx) // which says why not

@@ -58,7 +58,8 @@ func (a *App) newLink(e Endpoint, limits timeouts) (*link, error) {
 		return nil, err
 	}
 	address, isTCP := strings.CutPrefix(e.Host, "tcp://")
-	if l.isTLS = isTCP && config != nil; l.isTLS && !a.SeparateConnections {
+	l.isTLS = isTCP && config != nil
+	if l.isTLS && !a.SeparateConnections {
 		address, _, _ = strings.Cut(address, "/")
 		d := multiplex.NewTLSDialer(address, config)
 		a.sessions = append(a.sessions, d)

@@ -85,7 +85,8 @@ func (f *failover) retrySlow(ctx context.Context, found []candidate, all bool) {
 			continue
 		}
 		f.warn("no manager has responded in time; waiting longer for " + l.host)
-		if c.info, c.err = f.check(ctx, l); !isTimeout(c.err) {
+		c.info, c.err = f.check(ctx, l)
+		if !isTimeout(c.err) {
 			l.suspect.Store(true) // until it is chosen
 			f.links[c.index] = l
 		}

@@ -18,7 +18,8 @@ func (a *App) SSHServer(address string) (*sshconn.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if server.Warn = a.Warn; TerminalWidth(a.Err) > 0 {
+	server.Warn = a.Warn
+	if TerminalWidth(a.Err) > 0 {
 		server.Password = a.askPassword
 	}
 	return server, nil

@@ -105,7 +105,8 @@ func (w *watchdog) run(ctx context.Context) {
 	for time.Sleep(time.Second); w.keepRunning(); time.Sleep(time.Second) {
 		uploaded := w.uploaded.Swap(0)
 		backlog = min(max(backlog-time.Second, 0)+time.Duration(uploaded/(slowestLink/8))*(time.Second/8), maxBacklog)
-		if silence += time.Second; w.received.Swap(false) || uploaded > 0 || !w.canProbe() {
+		silence += time.Second
+		if w.received.Swap(false) || uploaded > 0 || !w.canProbe() {
 			silence = 0
 		}
 		switch {

@@ -131,7 +131,8 @@ func (r *reader) read(key, value *yaml.Node) {
 		return
 	}
 	if known, ok := dockerKeys()[name]; ok && (r.file.Docker || !r.takes(name)) {
-		if value = r.translate(&s, known(r, value), value); value == nil {
+		value = r.translate(&s, known(r, value), value)
+		if value == nil {
 			return
 		}
 	}
@@ -152,7 +153,8 @@ func (r *reader) read(key, value *yaml.Node) {
 		return
 	}
 	var ok bool
-	if s.Values, ok = r.values(&s, f, value); ok {
+	s.Values, ok = r.values(&s, f, value)
+	if ok {
 		r.seen[s.Flag] = s
 		r.file.Settings = append(r.file.Settings, s)
 	}

@@ -60,14 +60,16 @@ func Load(given []string, validate func(*Daemon) error) (Daemon, error) {
 		}
 		var err error
 		if file == nil {
-			if file, err = readConfig(&d, flags); err != nil {
+			file, err = readConfig(&d, flags)
+			if err != nil {
 				return d, err
 			}
 		}
 		if err := file.Apply(flags); err != nil {
 			return d, err
 		}
-		if err = d.check(); err == nil && validate != nil {
+		err = d.check()
+		if err == nil && validate != nil {
 			err = validate(&d)
 		}
 		bad, known := errors.AsType[*SettingError](err)

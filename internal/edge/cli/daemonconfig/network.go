@@ -96,7 +96,8 @@ func (d *Daemon) NetworkDefaults() (out NetworkDefaults, err error) {
 			return out, settingError("dns-opt", text, "--dns-opt %q is not an option, such as timeout:2", text)
 		}
 	}
-	if out.Publish, err = netip.ParseAddr(d.IP); err != nil || !out.Publish.Is4() {
+	out.Publish, err = netip.ParseAddr(d.IP)
+	if err != nil || !out.Publish.Is4() {
 		return out, settingError("ip", d.IP, "--ip %q must be an IPv4 address of this machine, or 0.0.0.0 for all", d.IP)
 	}
 	for _, text := range d.HostGateways {

@@ -64,13 +64,16 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 				*list = slices.DeleteFunc(*list, func(value string) bool { return value == "" })
 			}
 			req := &skepv1.PutGitRequest{Source: source}
-			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
+			req.RollsBack, req.Protect, err = flags.values(c)
+			if err != nil {
 				return err
 			}
-			if req.Token, err = readText(a, "--token-file", tokenFile); err != nil {
+			req.Token, err = readText(a, "--token-file", tokenFile)
+			if err != nil {
 				return err
 			}
-			if source.CaCertificates, err = readText(a, "--ca-file", caFile); err != nil {
+			source.CaCertificates, err = readText(a, "--ca-file", caFile)
+			if err != nil {
 				return err
 			}
 			if err := gitsource.Normalize(source); err != nil {
@@ -172,7 +175,8 @@ func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) 
 	described := fmt.Sprintf("%s host key of the server is %s", key.Type(), ssh.FingerprintSHA256(key))
 	a.Infof("the %s", described)
 	if !yes && a.Interactive() {
-		if yes, err = a.Ask("Is that the fingerprint that its operator publishes?"); err != nil {
+		yes, err = a.Ask("Is that the fingerprint that its operator publishes?")
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -180,7 +184,8 @@ func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) 
 		return nil, errors.New("the host key is not confirmed: if the " + described + ", run `skep git trust --yes " + source.GetStack() + "`")
 	}
 	source.HostKeys = []string{offered}
-	if info, err = cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, &skepv1.PutGitRequest{Source: source})); err != nil {
+	info, err = cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, &skepv1.PutGitRequest{Source: source}))
+	if err != nil {
 		return nil, err
 	}
 	return awaitPlan(ctx, a, info)

@@ -69,7 +69,8 @@ func awaitStack(
 		if info.GetJobError() == "" {
 			jobRan = time.Now()
 		}
-		if done, failure = isDone(info); !done && failure == nil && time.Since(jobRan) > jobTimeout {
+		done, failure = isDone(info)
+		if !done && failure == nil && time.Since(jobRan) > jobTimeout {
 			failure = fmt.Errorf("stack %s: %s", stack, info.GetJobError())
 		}
 		return done || failure != nil

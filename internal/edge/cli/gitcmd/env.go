@@ -71,7 +71,8 @@ restores. The values are hidden unless you ask for them.`,
 					}
 					previous := "-"
 					if p := stack.GetPrevious()[name]; p != nil {
-						if previous = strconv.Quote(p.GetValue()); !withValues {
+						previous = strconv.Quote(p.GetValue())
+						if !withValues {
 							previous, p.Value = redact.Hidden, redact.Hidden
 						}
 						previous += " (" + describeAuthor(p.GetAuthor()) + ")"
@@ -168,7 +169,8 @@ func readVariables(a *cmdutil.App, files, args []string) (map[string]string, err
 	for _, arg := range args {
 		name, value, given := strings.Cut(arg, "=")
 		if !given {
-			if value, given = environment[name]; !given {
+			value, given = environment[name]
+			if !given {
 				return nil, fmt.Errorf("%.40q has no value, and is not in your environment: write NAME=VALUE", name)
 			}
 		}

@@ -33,7 +33,8 @@ Then revoke the old token or key at the git host.`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			req := &skepv1.RotateGitRequest{Stack: given[0]}
-			if req.Token, err = readText(a, "--token-file", tokenFile); err != nil {
+			req.Token, err = readText(a, "--token-file", tokenFile)
+			if err != nil {
 				return err
 			}
 			info, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).RotateGit, req))

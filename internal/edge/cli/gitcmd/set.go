@@ -53,7 +53,8 @@ skep deploy --override-git. This prevents mistakes, and is not a permission.`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			req := &skepv1.ControlGitRequest{Stack: given[0]}
-			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
+			req.RollsBack, req.Protect, err = flags.values(c)
+			if err != nil {
 				return err
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ControlGit, req), func(info *skepv1.GitInfo) error {

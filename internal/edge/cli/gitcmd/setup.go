@@ -101,10 +101,12 @@ func awaitDeployKey(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (
 		if err != nil || !yes {
 			return info, err
 		}
-		if info, err = control(ctx, a, &skepv1.ControlGitRequest{Stack: info.GetSource().GetStack(), Plan: true}); err != nil {
+		info, err = control(ctx, a, &skepv1.ControlGitRequest{Stack: info.GetSource().GetStack(), Plan: true})
+		if err != nil {
 			return nil, err
 		}
-		if info, err = awaitPlan(ctx, a, info); err != nil {
+		info, err = awaitPlan(ctx, a, info)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -27,7 +27,8 @@ it would exceed a limit of the authority. The command does not wait: skep status
   skep https renew --all`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, hosts []string) error {
-			if req.Host = strings.Join(hosts, ""); req.GetAll() == (req.GetHost() != "") {
+			req.Host = strings.Join(hosts, "")
+			if req.GetAll() == (req.GetHost() != "") {
 				return errors.New("specify either a host or --all")
 			}
 			request := cmdutil.With((*skepclient.Client).RenewCertificates, req)

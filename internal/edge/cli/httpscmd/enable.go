@@ -109,7 +109,8 @@ func enableRequest(f *pflag.FlagSet, stdin io.Reader) (*skepv1.EnableHTTPSReques
 		req.Root = []byte{}
 	} else if path != nil {
 		var err error
-		if req.Root, err = os.ReadFile(*path); err != nil {
+		req.Root, err = os.ReadFile(*path)
+		if err != nil {
 			return nil, fmt.Errorf("--acme-root: %w", err)
 		}
 		if len(req.GetRoot()) == 0 {
@@ -138,7 +139,8 @@ func readSecret(flag string, value *string, in io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
-	if *value = strings.TrimSpace(string(data)); *value == "" {
+	*value = strings.TrimSpace(string(data))
+	if *value == "" {
 		return fmt.Errorf("%s: the input is empty", flag)
 	}
 	return nil

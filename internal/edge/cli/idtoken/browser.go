@@ -75,7 +75,8 @@ func (g *Grant) Redeem(ctx context.Context) (*skepv1.SignInRequest, error) {
 	}
 	text, _ := tokens.Extra("id_token").(string)
 	req := new(skepv1.SignInRequest)
-	if req.Token, err = Read(strings.NewReader(text)); err != nil {
+	req.Token, err = Read(strings.NewReader(text))
+	if err != nil {
 		return nil, fmt.Errorf("read its ID token: %w", err)
 	}
 	if g.hasUserInfo && len(req.GetToken())+len(tokens.AccessToken) <= maxBytes {

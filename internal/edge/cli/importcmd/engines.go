@@ -20,10 +20,12 @@ const dockerHost = "unix:///var/run/docker.sock"
 
 // readSides reads both engines.
 func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *takeover.Side, err error) {
-	if to, err = readSkep(ctx, a); err != nil {
+	to, err = readSkep(ctx, a)
+	if err != nil {
 		return nil, nil, err
 	}
-	if from, err = readDocker(ctx, a, docker); err != nil {
+	from, err = readDocker(ctx, a, docker)
+	if err != nil {
 		return nil, nil, errors.Join(err, to.API.Close())
 	}
 	return from, to, nil

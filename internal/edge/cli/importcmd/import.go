@@ -84,7 +84,8 @@ With --json the command prints the plan, and does nothing without --yes.`,
 				return errors.New("--back cannot be combined with --plan, --stop-source, --start and --live")
 			}
 			var err error
-			if o.Nodes, err = parseNodes(o.nodes); err != nil {
+			o.Nodes, err = parseNodes(o.nodes)
+			if err != nil {
 				return err
 			}
 			return runImport(c.Context(), a, slices.Concat(given, []string{""})[0], o)
@@ -198,7 +199,8 @@ func importAgain(a *cmdutil.App, docker string) string {
 	if a.Host != "" {
 		words = append(words, "-H", a.Host)
 	}
-	if words = append(words, "import"); docker != "" {
+	words = append(words, "import")
+	if docker != "" {
 		words = append(words, docker)
 	}
 	return strings.Join(words, " ")

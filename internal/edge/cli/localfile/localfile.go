@@ -25,7 +25,8 @@ func Write(path string, perm os.FileMode, fresh bool, content io.Reader) (int64,
 	}
 	if fd, own := ownDescriptor(target); own {
 		// Reopening the path would write at the start of a file that `>>` appends to.
-		if fd, err = duplicate(fd); err != nil {
+		fd, err = duplicate(fd)
+		if err != nil {
 			return 0, fmt.Errorf("write %s: %w", path, err)
 		}
 		return writeStream(os.NewFile(uintptr(fd), path), content)
@@ -100,7 +101,8 @@ func IsStdout(path string) bool {
 // writeStream writes to a non-regular file, which cannot always be synced.
 func writeStream(f *os.File, content io.Reader) (int64, error) {
 	size, err := io.Copy(f, content)
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return size, fmt.Errorf("write %s: %w", f.Name(), err)
 	}
 	return size, nil
@@ -117,7 +119,8 @@ func writeRegular(path string, perm os.FileMode, fresh bool, content io.Reader) 
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, err)
 	}
-	if size, err = io.Copy(f, content); err == nil {
+	size, err = io.Copy(f, content)
+	if err == nil {
 		err = errors.Join(f.Chmod(perm), f.Sync())
 	}
 	err = errors.Join(err, f.Close())

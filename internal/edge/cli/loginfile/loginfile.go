@@ -188,7 +188,8 @@ func fileOf(values map[string]string) (*File, error) {
 		HasSecret: values["client-type"] == confidential,
 	}
 	if ca := values["issuer-ca"]; ca != "" {
-		if p.Ca = pki.NormalizePEM([]byte(ca)); len(p.GetCa()) == 0 {
+		p.Ca = pki.NormalizePEM([]byte(ca))
+		if len(p.GetCa()) == 0 {
 			return nil, errors.New("the issuer-ca must be certificates in PEM")
 		}
 	}

@@ -89,7 +89,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if data, err = first.Encode(); err != nil {
+		data, err = first.Encode()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if second, err := Parse("f", data); err != nil || !same(first, second) {

@@ -28,7 +28,8 @@ func TestNetAllow(t *testing.T) {
 			t.Errorf("asks for %v, %v", req, err)
 			return
 		}
-		if allowed = *req.Allow; !allowed {
+		allowed = *req.Allow
+		if !allowed {
 			chains = []string{}
 		}
 		if err := json.NewEncoder(w).Encode(map[string][]string{"chains": chains}); err != nil {

@@ -55,7 +55,8 @@ func enableIPv6(ctx context.Context, a *cmdutil.App, req *skepv1.EnableIngressIP
 		if err := backoff.Sleep(ctx, addressesPoll); err != nil {
 			return err
 		}
-		if resp, err = cmdutil.Call(ctx, a, enable); err != nil {
+		resp, err = cmdutil.Call(ctx, a, enable)
+		if err != nil {
 			return err
 		}
 	}

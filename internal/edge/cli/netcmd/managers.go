@@ -88,7 +88,8 @@ func swarmDistance(ctx context.Context, d *client.Client, given []string) (time.
 	}
 	spec.Labels = map[string]string{}
 	maps.Copy(spec.Labels, s.Swarm.Spec.Labels)
-	if spec.Labels[nodespec.DistanceLabel] = distance.String(); distance == 0 {
+	spec.Labels[nodespec.DistanceLabel] = distance.String()
+	if distance == 0 {
 		delete(spec.Labels, nodespec.DistanceLabel)
 	}
 	_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})

@@ -72,7 +72,8 @@ func requestKeyRotation(ctx context.Context, d *client.Client) (count uint64, er
 		return 0, err
 	}
 	spec := s.Swarm.Spec
-	if count, err = strconv.ParseUint(spec.Labels[netspec.RotateLabel], 10, 64); err != nil {
+	count, err = strconv.ParseUint(spec.Labels[netspec.RotateLabel], 10, 64)
+	if err != nil {
 		count = 0 // the first rotation, or an invalid value, which is replaced
 	}
 	count++

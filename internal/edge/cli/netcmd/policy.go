@@ -147,7 +147,8 @@ func egressRmCommand(a *cmdutil.App) *cobra.Command {
 // someOrAll requires either names or the flag --all, which --team and --stack imply.
 func someOrAll(req *skepv1.ChangeNetPoliciesRequest, all *bool) cobra.PositionalArgs {
 	return func(c *cobra.Command, given []string) error {
-		if *all = *all || req.GetTeam()+req.GetStack() != ""; *all {
+		*all = *all || req.GetTeam()+req.GetStack() != ""
+		if *all {
 			return cmdutil.Args(0, 0)(c, given)
 		}
 		return cmdutil.Args(1, -1)(c, given)

@@ -51,7 +51,8 @@ func lockDataRoot(ctx context.Context, a *cmdutil.App, dataRoot string) (unlock 
 
 // lockIdle keeps daemons out of two directories until release, and refuses while one runs there.
 func lockIdle(a *cmdutil.App, dataRoot, execRoot string) (release func(), err error) {
-	if release, err = a.Lock(dataRoot, execRoot); err == nil {
+	release, err = a.Lock(dataRoot, execRoot)
+	if err == nil {
 		return release, nil
 	}
 	for _, dir := range []string{dataRoot, execRoot} {

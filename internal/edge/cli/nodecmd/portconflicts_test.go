@@ -41,7 +41,8 @@ func TestPortConflicts(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out bytes.Buffer
-			if c.o.daemon.DataRoot = t.TempDir(); c.o.daemon.ListenAddr == "" {
+			c.o.daemon.DataRoot = t.TempDir()
+			if c.o.daemon.ListenAddr == "" {
 				c.o.daemon.ListenAddr = "0.0.0.0:2377"
 			}
 			a := &cmdutil.App{Env: cmdutil.Env{Out: &out}}

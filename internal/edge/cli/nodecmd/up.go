@@ -137,7 +137,8 @@ blocks TCP port 2377 joins as a worker, and becomes a manager after skep net all
 			o.token, o.line = o.join, commandLine{flags: c.Flags(), sudo: a.Getenv("SUDO_USER") != ""}
 			if o.join == fromStdin {
 				var err error
-				if o.token, err = readToken(a.In); err != nil {
+				o.token, err = readToken(a.In)
+				if err != nil {
 					return err
 				}
 			}
@@ -178,7 +179,8 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 	if systemdRuns() {
 		want.Unit = o.unit
 	}
-	if o.daemon.AdvertiseAddr, err = advertiseAddr(a, o); err != nil {
+	o.daemon.AdvertiseAddr, err = advertiseAddr(a, o)
+	if err != nil {
 		return err
 	}
 	if o.join != "" && !o.noSwarm && !hasSwarmState(want.DataRoot) {

@@ -121,7 +121,8 @@ func newNode(t *testing.T) (dir string, run func(args ...string) (string, error)
 		t.Fatal(err)
 	}
 	// A test's own directory has too long a name for the sockets below it.
-	if dir, err = os.MkdirTemp("/tmp", "s"); err != nil { //nolint:usetesting // see above
+	dir, err = os.MkdirTemp("/tmp", "s") //nolint:usetesting // see above
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })

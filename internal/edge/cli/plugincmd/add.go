@@ -43,7 +43,8 @@ func (o *rollout) resolve(ctx context.Context, a *cmdutil.App, d *client.Client,
 	}
 	p.Remote = reference.FamiliarString(reference.TagNameOnly(named))
 	if o.withAuth {
-		if o.auth, err = deploy.RegistryAuth(p.Remote); err != nil {
+		o.auth, err = deploy.RegistryAuth(p.Remote)
+		if err != nil {
 			return err
 		}
 	}
@@ -128,7 +129,8 @@ variables of the plugin.`,
 				return err
 			}
 			p := &swarm.RuntimeSpec{Name: name}
-			if p.Env, err = withSettings(nil, given[1:]); err != nil {
+			p.Env, err = withSettings(nil, given[1:])
+			if err != nil {
 				return err
 			}
 			d, err := a.Manager(c.Context())
@@ -188,7 +190,8 @@ return to the previous version.`,
 			case !strings.Contains(settings[0], "="):
 				remote, settings = settings[0], settings[1:]
 			}
-			if p.Env, err = withSettings(p.Env, settings); err != nil {
+			p.Env, err = withSettings(p.Env, settings)
+			if err != nil {
 				return err
 			}
 			if remote != "" {

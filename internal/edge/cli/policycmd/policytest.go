@@ -142,7 +142,8 @@ func rulesToTest(ctx context.Context, a *cmdutil.App, t policyTest) (admissionru
 	p := new(skepv1.SwarmPolicy)
 	if t.file != "" {
 		var err error
-		if p, err = rulesOfFile(a, t.file); err != nil {
+		p, err = rulesOfFile(a, t.file)
+		if err != nil {
 			return admissionrules.Set{}, err
 		}
 	}

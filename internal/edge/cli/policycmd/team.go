@@ -52,7 +52,8 @@ func teamChangeCommand(a *cmdutil.App, change skepv1.ChangeTeamRequest_Change, c
 	c.Args = cmdutil.Args(1, 1)
 	c.RunE = func(c *cobra.Command, given []string) (err error) {
 		team.Name = given[0]
-		if req.Fields, err = readTeamFlags(c, team); err != nil {
+		req.Fields, err = readTeamFlags(c, team)
+		if err != nil {
 			return err
 		}
 		switch {

@@ -37,7 +37,8 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 		return fmt.Errorf("the server does not have %s: give --from the URL or the directory of its release", name)
 	}
 	h.printf("installing %s", name)
-	if err = h.Stage(ctx, from, version); err == nil {
+	err = h.Stage(ctx, from, version)
+	if err == nil {
 		_, err = h.must(ctx, installCommand(version))
 	}
 	if err != nil {

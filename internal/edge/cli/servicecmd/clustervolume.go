@@ -130,7 +130,8 @@ func (o *adoption) request(name, id string) (client.VolumeCreateOptions, error) 
 		values := map[string]string{}
 		for _, pair := range list {
 			key, value, ok := strings.Cut(pair, "=")
-			if values[key] = value; !ok || key == "" {
+			values[key] = value
+			if !ok || key == "" {
 				errs = append(errs, fmt.Errorf("--%s %s must be KEY=VALUE", flag, pair))
 			}
 		}

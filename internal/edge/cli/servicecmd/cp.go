@@ -137,7 +137,8 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 	source := archive.CopyInfo{Path: from}
 	if from != "-" {
 		var err error
-		if source, err = archive.CopyInfoSourcePath(archive.PreserveTrailingDotOrSeparator(filepath.Clean(from), from), false); err != nil {
+		source, err = archive.CopyInfoSourcePath(archive.PreserveTrailingDotOrSeparator(filepath.Clean(from), from), false)
+		if err != nil {
 			return fmt.Errorf("read %s: %w", from, err)
 		}
 	}
@@ -213,7 +214,8 @@ func packLocal(source archive.CopyInfo) (io.ReadCloser, error) {
 func describeDestination(ctx context.Context, remote remoteFiles, name, to string) (archive.CopyInfo, error) {
 	mode, exists, err := remote.stat(ctx, strings.TrimRight(to, "/"))
 	if err == nil && mode&fs.ModeSymlink != 0 {
-		if mode, exists, err = remote.stat(ctx, to+"/"); err != nil || !exists {
+		mode, exists, err = remote.stat(ctx, to+"/")
+		if err != nil || !exists {
 			return archive.CopyInfo{}, errors.Join(fmt.Errorf("%s:%s is a symbolic link, and not to a directory: name its target", name, to), err)
 		}
 	}

@@ -104,14 +104,16 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 		return fmt.Errorf("--message: %w", err)
 	}
 	if o.record.ID != "" { // a git job's deployment has a summary even if its files are invalid
-		if r.docker, err = r.a.Manager(ctx); err != nil {
+		r.docker, err = r.a.Manager(ctx)
+		if err != nil {
 			return err
 		}
 		r.startRecording(ctx, o.compose.Name, o.Message)
 	}
 	o.compose.Build = o.Build
 	var unreachable error
-	if r.stack, unreachable, err = r.loadStack(ctx, o.compose); err != nil {
+	r.stack, unreachable, err = r.loadStack(ctx, o.compose)
+	if err != nil {
 		return err
 	}
 	for _, name := range o.Except {

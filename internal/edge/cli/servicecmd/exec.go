@@ -69,7 +69,8 @@ The container is removed when the command ends or skep disconnects.`,
 			if err != nil {
 				return err
 			}
-			if o.Cmd = given[1:]; len(o.Cmd) > 0 && o.Cmd[0] == "--" {
+			o.Cmd = given[1:]
+			if len(o.Cmd) > 0 && o.Cmd[0] == "--" {
 				o.Cmd = o.Cmd[1:]
 			}
 			if len(o.Cmd) == 0 {
@@ -252,7 +253,8 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 	default:
 	}
 	unfinished := "the output may be incomplete, and " + o.Cmd[0] + " may still run in its container: check that before you run it again"
-	if err = cmp.Or(ctx.Err(), err); err != nil {
+	err = cmp.Or(ctx.Err(), err)
+	if err != nil {
 		return cmdutil.Unfinished(fmt.Errorf("run %s: %w", o.Cmd[0], err), unfinished)
 	}
 	ended, err := d.ExecInspect(ctx, made.ID, client.ExecInspectOptions{})

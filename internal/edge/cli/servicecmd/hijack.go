@@ -36,7 +36,8 @@ func dialUpgrade(ctx context.Context, d *client.Client, path string, body any) (
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	buffered := bufio.NewReader(conn)
-	if err = req.Write(conn); err == nil {
+	err = req.Write(conn)
+	if err == nil {
 		err = readUpgrade(buffered, req)
 	}
 	if err != nil {

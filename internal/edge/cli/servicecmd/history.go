@@ -48,10 +48,12 @@ revision that "did not complete" was replaced or rolled back before its update s
 			req := &skepv1.ListRevisionsRequest{ServiceId: given[0]}
 			if len(given) == 3 {
 				var err error
-				if req.From, err = parseRevision(given[0], given[1]); err != nil {
+				req.From, err = parseRevision(given[0], given[1])
+				if err != nil {
 					return err
 				}
-				if req.To, err = parseRevision(given[0], given[2]); err != nil {
+				req.To, err = parseRevision(given[0], given[2])
+				if err != nil {
 					return err
 				}
 			}
@@ -128,7 +130,8 @@ func printRevisions(a *cmdutil.App, rows [][]string) error {
 	at := slices.Index(header, "MESSAGE")
 	empty := !slices.ContainsFunc(rows, func(row []string) bool { return row[at] != "" })
 	for i, row := range rows {
-		if row[at] = cmdutil.OrDash(row[at]); empty {
+		row[at] = cmdutil.OrDash(row[at])
+		if empty {
 			rows[i] = slices.Delete(row, at, at+1)
 		}
 	}

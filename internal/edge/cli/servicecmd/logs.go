@@ -102,7 +102,8 @@ func (o *logsFlags) query(given []string, now time.Time) (q skepclient.LogsOptio
 		Of: given, Tail: o.tail, Follow: o.follow, Stdout: o.stdout, Stderr: o.stderr, HTTPS: o.https, WithHTTPS: o.request != "",
 		Find: find, Regexp: o.grep != "" && !o.fixed, IgnoreCase: o.ignoreCase, Context: o.around,
 	}
-	if q.Since, err = cmdutil.ParseTimestamp("--since", o.since, now); err != nil {
+	q.Since, err = cmdutil.ParseTimestamp("--since", o.since, now)
+	if err != nil {
 		return q, err
 	}
 	q.Until, err = cmdutil.ParseTimestamp("--until", o.until, now)

@@ -112,7 +112,8 @@ func selectServices(ctx context.Context, d *client.Client, given []string, concu
 	var services []swarm.Service
 	filters := client.Filters{}
 	for i, name := range given {
-		if services = append(services, found[i].services...); len(found[i].services) == 0 {
+		services = append(services, found[i].services...)
+		if len(found[i].services) == 0 {
 			filters.Add("service", name)
 		}
 	}

@@ -71,8 +71,10 @@ before a migration.`,
   skep rollback shop --secrets`,
 		Args: cmdutil.Args(1, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
-			if r.name = given[0]; len(given) == 2 {
-				if r.revision, err = parseRevision(given[0], given[1]); err != nil {
+			r.name = given[0]
+			if len(given) == 2 {
+				r.revision, err = parseRevision(given[0], given[1])
+				if err != nil {
 					return err
 				}
 			}
@@ -117,13 +119,16 @@ func (r *rollbackRun) run(ctx context.Context) error {
 
 // start prints the plan, and then carries it out unless only that is asked for.
 func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err error) {
-	if r.isStack, err = isStack(ctx, r.a, r.name); err != nil {
+	r.isStack, err = isStack(ctx, r.a, r.name)
+	if err != nil {
 		return nil, err
 	}
-	if r.docker, err = r.a.Manager(ctx); err != nil {
+	r.docker, err = r.a.Manager(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if answer, err = r.send(ctx, true); err != nil {
+	answer, err = r.send(ctx, true)
+	if err != nil {
 		return nil, err
 	}
 	r.print(answer)
@@ -132,7 +137,8 @@ func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err err
 		if err := r.askConsent(ctx, answer.GetPlan()); err != nil {
 			return nil, err
 		}
-		if answer, err = r.send(ctx, false); err != nil {
+		answer, err = r.send(ctx, false)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -150,7 +156,8 @@ func (r *rollbackRun) askConsent(ctx context.Context, plan *skepv1.StackPlan) (e
 	for _, consent := range plan.GetConsents() {
 		r.a.Infof("%s", consent.GetText())
 	}
-	if r.options.Accept, err = r.a.Ask("Roll these back too?"); err != nil || !r.options.GetAccept() {
+	r.options.Accept, err = r.a.Ask("Roll these back too?")
+	if err != nil || !r.options.GetAccept() {
 		return err
 	}
 	answer, err := r.send(ctx, true)

@@ -37,7 +37,8 @@ func secretCreateCommand(a *cmdutil.App) *cobra.Command {
 				return err
 			}
 			spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: given[0]}}
-			if spec.Data, err = readSecret(a, c, given[0]); err != nil {
+			spec.Data, err = readSecret(a, c, given[0])
+			if err != nil {
 				return err
 			}
 			created, err := d.SecretCreate(c.Context(), client.SecretCreateOptions{Spec: spec})

@@ -124,7 +124,8 @@ func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus
 	said := ""
 	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
 		var waiting string
-		if result, waiting = backups.ResultOf(list.GetSlots(), asked, test); waiting != "" && waiting != said {
+		result, waiting = backups.ResultOf(list.GetSlots(), asked, test)
+		if waiting != "" && waiting != said {
 			a.Infof("%s", waiting)
 			said = waiting
 		}

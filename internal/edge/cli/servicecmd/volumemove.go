@@ -139,7 +139,8 @@ failed, so it is tried again after five minutes or more.`,
 		if stack != nil {
 			return cancelStack(c.Context(), a, stack)
 		}
-		if err = cancelTransfer(c.Context(), a, given[0]); !notFound(err) {
+		err = cancelTransfer(c.Context(), a, given[0])
+		if !notFound(err) {
 			return err
 		}
 		req := &skepv1.CancelBackupRequest{Name: given[0]}
@@ -192,7 +193,8 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 	}
 	live, switched, started := a.Live(), time.Time{}, t
 	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
-		if t = refreshed(t, list.GetTransfers()); transfers.Starting(t) {
+		t = refreshed(t, list.GetTransfers())
+		if transfers.Starting(t) {
 			switched = cmp.Or(switched, time.Now())
 			live.Show([]string{strings.TrimSuffix("starting the tasks on node "+t.GetTo()+": "+t.GetProgress(), ": ")})
 			return time.Since(switched) > startTimeout
@@ -223,7 +225,8 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		at := t.GetStandby().GetTime().AsTime()
 		from = fmt.Sprintf("without what was written after %s (%s)", at.Format(time.RFC3339), cmdutil.Ago(at))
 	case skepv1.VolumeTransfer_REVERT:
-		if from = "to its old copy there, without what was written since"; transfers.HasSource(t) {
+		from = "to its old copy there, without what was written since"
+		if transfers.HasSource(t) {
 			from += "; the copy in use is kept for a day"
 		}
 	}

@@ -61,7 +61,8 @@ It warns if the backup is newer than the one from which the swarm's state was re
 	}
 	selector, arg := addBackupFlags(c), addStackArgument(c).withSkip("leave a volume, a directory or the data of a service as it is")
 	c.RunE = func(c *cobra.Command, given []string) (err error) {
-		if req.Backup, err = selector(given[0]); err != nil {
+		req.Backup, err = selector(given[0])
+		if err != nil {
 			return err
 		}
 		arg.isHarmless = req.GetAs() != ""
@@ -240,7 +241,8 @@ func addBackupFlags(c *cobra.Command) func(name string) (*skepv1.BackupSelector,
 	at := c.Flags().String("at", "", `the newest backup up to this local date or time, such as 2026-12-20 or "2026-12-20 14:30"`)
 	c.MarkFlagsMutuallyExclusive("backup", "at")
 	return func(name string) (*skepv1.BackupSelector, error) {
-		if selector.Name = name; !c.Flags().Changed("at") {
+		selector.Name = name
+		if !c.Flags().Changed("at") {
 			return selector, nil
 		}
 		end, err := endOf(*at)

@@ -51,7 +51,8 @@ all volumes in that. If a volume has several, name one by its ID.`,
 				if err := a.Confirm(yes); err != nil {
 					return err
 				}
-				if all, err = removeVolumes(c.Context(), a, names, only, false); err != nil {
+				all, err = removeVolumes(c.Context(), a, names, only, false)
+				if err != nil {
 					return err
 				}
 			}

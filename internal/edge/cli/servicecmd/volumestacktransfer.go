@@ -116,7 +116,8 @@ func runStackTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request
 	err = cmdutil.Poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
 		var lines []string
 		for i, t := range parts {
-			if parts[i] = refreshed(t, list.GetTransfers()); !transfers.Ended(parts[i]) {
+			parts[i] = refreshed(t, list.GetTransfers())
+			if !transfers.Ended(parts[i]) {
 				lines = append(lines, transfers.Title(t)+": "+transferProgress(parts[i], cmdutil.TerminalWidth(a.Out) > 0))
 			}
 		}

@@ -64,7 +64,8 @@ To replace the credentials, run skep secret rotate.`,
 			if err := prepareTarget(c, a, target, location); err != nil {
 				return err
 			}
-			if target.RecoveryKey, err = recoveryKey(a, keyFile, out); err != nil {
+			target.RecoveryKey, err = recoveryKey(a, keyFile, out)
+			if err != nil {
 				return err
 			}
 			err = cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddBackupTarget, &skepv1.AddBackupTargetRequest{Target: target}),

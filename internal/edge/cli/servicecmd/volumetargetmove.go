@@ -30,7 +30,8 @@ target, with --key.`,
 			if _, err := backups.ParseLocation(target.GetLocation()); err != nil { // before credentials in it reach the audit log
 				return fmt.Errorf("backup target %s: %w", given[0], err)
 			}
-			if target.RecoveryKey, err = recoveryKey(a, keyFile, out); err != nil {
+			target.RecoveryKey, err = recoveryKey(a, keyFile, out)
+			if err != nil {
 				return err
 			}
 			request := cmdutil.With((*skepclient.Client).MoveBackupTarget, &skepv1.AddBackupTargetRequest{Target: target})

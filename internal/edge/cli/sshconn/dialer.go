@@ -86,7 +86,8 @@ func (d *Dialer) Dial(ctx context.Context) (net.Conn, error) {
 	if status != accepted {
 		return p, nil
 	}
-	if d.session, err = multiplex.Client(p); err != nil {
+	d.session, err = multiplex.Client(p)
+	if err != nil {
 		return nil, err
 	}
 	return d.session.Open()

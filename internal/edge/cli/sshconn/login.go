@@ -148,7 +148,8 @@ func (s *Server) login(ctx context.Context, command []string, greeting, expected
 		default:
 			slow.Stop()
 			var password string
-			if password, err = s.askPassword(); err != nil {
+			password, err = s.askPassword()
+			if err != nil {
 				_ = p.Close() // it returns no error
 				return nil, "", &LoginError{s.URL(), err.Error()}
 			}

@@ -53,7 +53,8 @@ func withAutolock(a *cmdutil.App, on bool, consequence string, c *cobra.Command)
 			if err := updateSwarm(c.Context(), d, change); err != nil {
 				return fmt.Errorf("change autolock: %w", err)
 			}
-			if _, key, err = unlockKey(c.Context(), a); err != nil {
+			_, key, err = unlockKey(c.Context(), a)
+			if err != nil {
 				return cmdutil.Hint(err, "autolock was changed: `skep lock key` shows the key")
 			}
 		}
@@ -96,7 +97,8 @@ one for now: a manager that is down during the rotation still needs it.`,
 			if err := updateSwarm(c.Context(), d, func(o *client.SwarmUpdateOptions) { o.RotateManagerUnlockKey = true }); err != nil {
 				return fmt.Errorf("rotate the unlock key: %w", err)
 			}
-			if _, key, err = unlockKey(c.Context(), a); err != nil {
+			_, key, err = unlockKey(c.Context(), a)
+			if err != nil {
 				return cmdutil.Hint(err, "the key was replaced: `skep lock key` shows the new one")
 			}
 			return printUnlockKey(a, key)

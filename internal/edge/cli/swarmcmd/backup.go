@@ -261,7 +261,8 @@ func readIdentities(a *cmdutil.App, path, unlockKeyPath string) ([]age.Identity,
 		if err != nil {
 			return nil, fmt.Errorf("read unlock key: %w", err)
 		}
-		if data, err = backupstore.Open(data, pki.EncodeUnlockKey(key)); err != nil {
+		data, err = backupstore.Open(data, pki.EncodeUnlockKey(key))
+		if err != nil {
 			return nil, fmt.Errorf("the unlock key does not open %s: the key may have been rotated since: %w", path, err)
 		}
 	}

@@ -128,7 +128,8 @@ data or replaced its dump. The command lists them, and asks for confirmation.`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			if !onlyServices {
-				if given, err = backedUpServices(c.Context(), a, given, onlyStacks); err != nil {
+				given, err = backedUpServices(c.Context(), a, given, onlyStacks)
+				if err != nil {
 					return err
 				}
 			}

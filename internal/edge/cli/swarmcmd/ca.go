@@ -175,7 +175,8 @@ func (r *caRotation) start(ctx context.Context, a *cmdutil.App, d *client.Client
 	}
 	if err := updateSwarm(ctx, d, func(o *client.SwarmUpdateOptions) {
 		config := &o.Spec.CAConfig
-		if config.SigningCACert, config.SigningCAKey = string(cert), string(key); cert == nil {
+		config.SigningCACert, config.SigningCAKey = string(cert), string(key)
+		if cert == nil {
 			config.ForceRotate++
 		}
 	}); err != nil {

@@ -75,7 +75,8 @@ type drain struct {
 }
 
 func (d *drain) run(ctx context.Context) (err error) {
-	if d.docker, err = d.app.Manager(ctx); err != nil {
+	d.docker, err = d.app.Manager(ctx)
+	if err != nil {
 		return err
 	}
 	if d.undo {
@@ -97,7 +98,8 @@ func (d *drain) run(ctx context.Context) (err error) {
 	left, err := d.wait(ctx, d.timeout)
 	if err == nil && len(left) > 0 && d.force {
 		d.app.Infof("stopping the remaining tasks")
-		if d.stuck, err = nil, d.set(ctx, nodespec.DrainForced); err == nil {
+		d.stuck, err = nil, d.set(ctx, nodespec.DrainForced)
+		if err == nil {
 			left, err = d.wait(ctx, max(d.timeout, defaultDrainTimeout))
 		}
 	}

@@ -47,7 +47,8 @@ printed as one line.`,
 			if o.Since != "" && !c.Flags().Changed("tail") {
 				o.Limit = 0
 			}
-			if o.Since, err = cmdutil.ParseTimestamp("--since", o.Since, time.Now()); err != nil {
+			o.Since, err = cmdutil.ParseTimestamp("--since", o.Since, time.Now())
+			if err != nil {
 				return err
 			}
 			return showEvents(c.Context(), a, o, follow)

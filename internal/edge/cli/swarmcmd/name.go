@@ -61,7 +61,8 @@ func swarmName(ctx context.Context, a *cmdutil.App, given []string) (string, err
 	}
 	spec.Labels = map[string]string{}
 	maps.Copy(spec.Labels, s.Swarm.Spec.Labels)
-	if spec.Labels[model.SwarmNameLabel] = given[0]; given[0] == "" {
+	spec.Labels[model.SwarmNameLabel] = given[0]
+	if given[0] == "" {
 		delete(spec.Labels, model.SwarmNameLabel)
 	}
 	_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})

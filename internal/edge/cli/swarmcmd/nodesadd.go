@@ -56,7 +56,8 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 	if err != nil {
 		return err
 	}
-	if s.host, err = logIn(ctx, a, s.address); err != nil {
+	s.host, err = logIn(ctx, a, s.address)
+	if err != nil {
 		return err
 	}
 	defer s.host.Shell.Close()

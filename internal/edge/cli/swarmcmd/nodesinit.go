@@ -110,7 +110,8 @@ func (s *serverSetup) askFirewall(a *cmdutil.App) (err error) {
 	if a.Interactive() {
 		s.openFirewall, err = a.Ask("Add rules for containers and the other nodes to the server's firewall?")
 	}
-	if s.firewallDecided = true; err == nil && !s.openFirewall {
+	s.firewallDecided = true
+	if err == nil && !s.openFirewall {
 		return errors.New("the server's firewall would drop the swarm's traffic, so no node was started: repeat the command with " +
 			"--open-firewall, or with --open-firewall=false if you add the rules yourself")
 	}
@@ -139,7 +140,8 @@ func nodesInitCommand(a *cmdutil.App) *cobra.Command {
   # Upload the package from a directory, and choose the address
   skep nodes init ssh://admin@server1 --from dist -- --advertise-addr 10.0.0.5`,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if s.host, err = logIn(c.Context(), a, s.address); err != nil {
+			s.host, err = logIn(c.Context(), a, s.address)
+			if err != nil {
 				return err
 			}
 			defer s.host.Shell.Close()

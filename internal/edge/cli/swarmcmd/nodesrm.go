@@ -60,7 +60,8 @@ have replaced them, or run skep nodes dismiss.`,
 					"run the command on another manager, or select one with -H", given[0])
 			}
 			if !force {
-				if found.Node, err = awaitDown(c.Context(), a, d, found.Node); err != nil {
+				found.Node, err = awaitDown(c.Context(), a, d, found.Node)
+				if err != nil {
 					return fmt.Errorf("wait until node %s is down: %w", given[0], err)
 				}
 			}

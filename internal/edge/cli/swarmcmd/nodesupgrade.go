@@ -55,7 +55,8 @@ a node runs the release, it continues only if all services work, or with --ignor
 			return nil
 		},
 		RunE: func(c *cobra.Command, given []string) error {
-			if u.from = cmp.Or(u.from, a.Getenv("SKEP_RELEASE")); u.from == "" {
+			u.from = cmp.Or(u.from, a.Getenv("SKEP_RELEASE"))
+			if u.from == "" {
 				return errors.New("no release is selected: give --from its URL or directory")
 			}
 			defer u.logOut()

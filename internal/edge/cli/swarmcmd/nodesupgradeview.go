@@ -102,7 +102,8 @@ func (s *server) runsOtherThan(ctx context.Context, version string) bool {
 
 // awaitSwarm connects to the swarm, and reads its state for the first time.
 func (u *nodesUpgrade) awaitSwarm(ctx context.Context) (err error) {
-	if u.docker, err = u.app.Manager(ctx); err != nil {
+	u.docker, err = u.app.Manager(ctx)
+	if err != nil {
 		return err
 	}
 	for end := time.Now().Add(electionTimeout); ; {
@@ -149,7 +150,8 @@ func (u *nodesUpgrade) observe(ctx context.Context) {
 	if err == nil {
 		err = u.readSwarm(ctx)
 	}
-	if u.view.Fault = ""; err != nil {
+	u.view.Fault = ""
+	if err != nil {
 		u.view.Fault = cmdutil.ErrorText(err.Error())
 	}
 }
@@ -205,7 +207,8 @@ func (u *nodesUpgrade) readSwarm(ctx context.Context) error {
 			node.Manager, node.Leader, node.Reachable = true, m.Leader, m.Reachability == swarm.ReachabilityReachable
 		}
 		if s := u.serverOf(n.ID); s != nil {
-			if node.Host = s.address; s.version != "" {
+			node.Host = s.address
+			if s.version != "" {
 				node.Version = s.version
 			}
 		}

@@ -64,7 +64,8 @@ swarm is silent.`,
 			if len(given) > 1 {
 				t.Url, t.Format = given[1], cmp.Or(t.GetFormat(), notify.JSON)
 			}
-			if t.Url, t.Key, err = readURLAndKey(a, t.GetUrl(), keyFile); err != nil {
+			t.Url, t.Key, err = readURLAndKey(a, t.GetUrl(), keyFile)
+			if err != nil {
 				return err
 			}
 			added := changedTarget{Name: t.GetName()}
@@ -94,11 +95,13 @@ swarm is silent.`,
 
 // readURLAndKey returns a URL, which is read from standard input if it is "-", and the key in a file, if one is named.
 func readURLAndKey(a *cmdutil.App, given, keyFile string) (url, key string, err error) {
-	if url = given; url == "-" {
+	url = given
+	if url == "-" {
 		if keyFile == "-" {
 			return "", "", errors.New("only one of the URL and the key can be read from standard input")
 		}
-		if url, err = a.ReadKey("-"); err != nil {
+		url, err = a.ReadKey("-")
+		if err != nil {
 			return "", "", err
 		}
 	}
@@ -134,7 +137,8 @@ a failed one. By default, it does.`,
   skep notify set ops --deployments=false`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			if req.Name = given[0]; !c.Flags().Changed("deployments") {
+			req.Name = given[0]
+			if !c.Flags().Changed("deployments") {
 				return errors.New("nothing to change: add --deployments or --deployments=false")
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).UpdateTarget, req), func(*skepv1.UpdateTargetResponse) error {

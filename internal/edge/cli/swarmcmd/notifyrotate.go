@@ -32,7 +32,8 @@ With only a name, the command generates a new signing key, and prints it once.`,
 			if err := notify.CheckName(req.GetName()); err != nil { // before a URL reaches the audit log
 				return err
 			}
-			if req.Url, req.Key, err = readURLAndKey(a, strings.Join(given[1:], ""), keyFile); err != nil {
+			req.Url, req.Key, err = readURLAndKey(a, strings.Join(given[1:], ""), keyFile)
+			if err != nil {
 				return err
 			}
 			rotated := changedTarget{Name: req.GetName()}

@@ -51,7 +51,8 @@ func (o recoverOptions) request(a *cmdutil.App, keyFile string, addresses skepcl
 		Location: location, Swarm: o.swarm, Generation: o.generation, Alone: addresses.Alone,
 		ListenAddr: addresses.ListenAddr, AdvertiseAddr: addresses.AdvertiseAddr, DataPathAddr: addresses.DataPathAddr,
 	}
-	if req.RecoveryKey, err = a.ReadRecoveryKey(keyFile); err != nil {
+	req.RecoveryKey, err = a.ReadRecoveryKey(keyFile)
+	if err != nil {
 		return nil, err
 	}
 	if o.credentials == "" {
@@ -125,7 +126,8 @@ func awaitRecovery(ctx context.Context, a *cmdutil.App) (*skepv1.RecoveryReport,
 	var stable string
 	for changed := time.Now(); ; {
 		report, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ContinueRecovery, req))
-		if failures++; err != nil && (!deploy.Transient(err) || time.Duration(failures)*backupPollInterval > backupOutageTimeout) {
+		failures++
+		if err != nil && (!deploy.Transient(err) || time.Duration(failures)*backupPollInterval > backupOutageTimeout) {
 			return nil, err
 		}
 		if err == nil {

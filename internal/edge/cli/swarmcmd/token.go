@@ -67,7 +67,8 @@ func joinArgs(ctx context.Context, d *client.Client, role string) (token, addr s
 	if err != nil {
 		return "", "", fmt.Errorf("read join tokens: %w", err)
 	}
-	if token = s.Swarm.JoinTokens.Worker; role == "manager" {
+	token = s.Swarm.JoinTokens.Worker
+	if role == "manager" {
 		token = s.Swarm.JoinTokens.Manager
 	}
 	if !strings.HasPrefix(token, "SWMTKN-") { // the manager redacts it for some roles

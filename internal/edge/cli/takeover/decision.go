@@ -96,7 +96,8 @@ func (m *Move) decision(s *swarm.Service) *decision {
 	case runsHere && !replacesTrial && runs && m.o.StopSource && m.stillRuns(s):
 		f.state, f.why = Waits, "it runs on both Skep and Docker: remove it on one of them"
 	case runsHere && !replacesTrial:
-		if f.state = There; m.onTrial(here) {
+		f.state = There
+		if m.onTrial(here) {
 			f.why = "it runs on Skep as a trial"
 		} else if runs && m.stillRuns(s) {
 			f.why = "it runs on both Skep and Docker, and stays as it is on both"
@@ -289,7 +290,8 @@ func (m *Move) makeService(ctx context.Context, s *swarm.Service, start bool) er
 	}
 	auth := ""
 	if m.o.Auth != nil {
-		if auth, err = m.o.Auth(spec.TaskTemplate.ContainerSpec.Image); err != nil {
+		auth, err = m.o.Auth(spec.TaskTemplate.ContainerSpec.Image)
+		if err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,8 @@ func (m *Move) withHelper(ctx context.Context, object string, files mount.Mount,
 // makeHelper creates a helper on the source, in the place of one that an earlier attempt has left.
 func (m *Move) makeHelper(ctx context.Context, object string, files mount.Mount) (_ string, err error) {
 	if m.helperImage == "" {
-		if m.helperImage, err = anyImage(ctx, m.from); err != nil {
+		m.helperImage, err = anyImage(ctx, m.from)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -55,7 +56,8 @@ func (m *Move) makeHelper(ctx context.Context, object string, files mount.Mount)
 	}
 	made, err := m.from.API.ContainerCreate(ctx, o)
 	if errdefs.IsConflict(err) {
-		if err = removeHelper(ctx, m.from, o.Name); err == nil {
+		err = removeHelper(ctx, m.from, o.Name)
+		if err == nil {
 			made, err = m.from.API.ContainerCreate(ctx, o)
 		}
 	}

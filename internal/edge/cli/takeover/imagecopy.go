@@ -34,7 +34,8 @@ func (c ImageCopier) Copy(ctx context.Context, ref, tag string) error {
 	source, err := c.load(ctx, found.ID, tag)
 	if digests := RepoDigests(found.InspectResponse, tag); err != nil && len(digests) > 0 && ctx.Err() == nil {
 		unloaded := err
-		if source, err = c.pullAny(ctx, digests); err != nil {
+		source, err = c.pullAny(ctx, digests)
+		if err != nil {
 			return fmt.Errorf("%w; its registry does not provide it either: %w", unloaded, err)
 		}
 	}
@@ -100,7 +101,8 @@ func (c ImageCopier) Pull(ctx context.Context, ref string) (err error) {
 	defer cancel()
 	o := client.ImagePullOptions{}
 	if c.Auth != nil {
-		if o.RegistryAuth, err = c.Auth(ref); err != nil {
+		o.RegistryAuth, err = c.Auth(ref)
+		if err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,8 @@ func TestCopyOfIncompleteArchive(t *testing.T) {
 			case path == "load":
 				_, _ = io.WriteString(w, `{"error":"layer is missing"}`)
 			case path == "create":
-				if got = append(got, "pull "+r.FormValue("fromImage")); r.FormValue("fromImage") != c.served || r.FormValue("tag") != sum {
+				got = append(got, "pull "+r.FormValue("fromImage"))
+				if r.FormValue("fromImage") != c.served || r.FormValue("tag") != sum {
 					http.NotFound(w, r)
 				}
 			case strings.HasSuffix(path, "/tag"):

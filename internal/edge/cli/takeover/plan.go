@@ -141,7 +141,8 @@ func (m *Move) inspect(ctx context.Context) (err error) {
 	m.findPaths(ctx)
 	hasFarVolumes := slices.ContainsFunc(m.from.services, func(s swarm.Service) bool { return len(m.farHosts(m.stopped(&s).hosts)) > 0 })
 	if hasFarVolumes && (m.o.Start || m.o.StopSource) {
-		if m.copies, err = m.to.readCopies(ctx); err != nil {
+		m.copies, err = m.to.readCopies(ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -279,7 +280,8 @@ func (m *Move) labels() {
 		}
 		missing := maps.Clone(n.Spec.Labels)
 		maps.DeleteFunc(missing, func(k, _ string) bool { _, has := here.Spec.Labels[k]; return has })
-		if s.State = There; len(missing) > 0 {
+		s.State = There
+		if len(missing) > 0 {
 			s.State, s.Why = Copy, "to node "+here.Description.Hostname
 			s.do = func(ctx context.Context) error { return m.labelNode(ctx, here.ID, missing) }
 		}
@@ -293,7 +295,8 @@ func (m *Move) labelNode(ctx context.Context, id string, labels map[string]strin
 		return err
 	}
 	spec := n.Node.Spec
-	if spec.Labels = maps.Clone(spec.Labels); spec.Labels == nil {
+	spec.Labels = maps.Clone(spec.Labels)
+	if spec.Labels == nil {
 		spec.Labels = map[string]string{}
 	}
 	maps.Copy(spec.Labels, labels)

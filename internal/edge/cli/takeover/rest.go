@@ -161,7 +161,8 @@ func Back(ctx context.Context, from, to *Side, say func(format string, values ..
 		if here == nil {
 			continue
 		}
-		if stopping[here.ID] = s.Spec.Name; resting(&here.Spec) { // after an interruption, its tasks may still run
+		stopping[here.ID] = s.Spec.Name
+		if resting(&here.Spec) { // after an interruption, its tasks may still run
 			continue
 		}
 		if err := change(ctx, to.API, here.ID, func(spec *swarm.ServiceSpec) error { restHere(spec); return nil }); err != nil {

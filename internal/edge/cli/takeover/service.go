@@ -149,7 +149,8 @@ func (t *translation) constraint(text string) string {
 	key, value, ok := strings.Cut(text, operator)
 	if !ok {
 		operator = "!="
-		if key, value, ok = strings.Cut(text, operator); !ok {
+		key, value, ok = strings.Cut(text, operator)
+		if !ok {
 			return text
 		}
 	}

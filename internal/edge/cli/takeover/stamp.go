@@ -42,7 +42,8 @@ func parseStamp(text string) (s stamp) {
 	if len(words) == 0 {
 		return stamp{}
 	}
-	if s.at, s.hosts = parseTime(words[0]), words[1:]; s.at.IsZero() {
+	s.at, s.hosts = parseTime(words[0]), words[1:]
+	if s.at.IsZero() {
 		return stamp{}
 	}
 	return s

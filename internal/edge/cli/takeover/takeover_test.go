@@ -176,7 +176,8 @@ func TestCopiesOfOtherHosts(t *testing.T) {
 		if f := m.decisions()[0]; f.state != c.want {
 			t.Errorf("%s: %s (%s)", name, f.state, f.why)
 		}
-		if m.from.services[0].UpdatedAt = stopTime.Add(time.Hour); name == "complete" && m.decisions()[0].state != Waits {
+		m.from.services[0].UpdatedAt = stopTime.Add(time.Hour)
+		if name == "complete" && m.decisions()[0].state != Waits {
 			t.Error("the service starts although it was scaled on Docker after the copy")
 		}
 	}
@@ -207,7 +208,8 @@ func TestRepeatedCutover(t *testing.T) {
 		"it runs on both engines":              {false, true, true, Waits},
 	} {
 		m := move(Options{StopSource: true, Start: true}, func(from, to *Side) {
-			if from.services = []swarm.Service{service("db", bind)}; c.stopped {
+			from.services = []swarm.Service{service("db", bind)}
+			if c.stopped {
 				rest(&from.services[0].Spec)
 			}
 			if c.hasTask {

@@ -76,7 +76,8 @@ func (m *Move) volumes(decisions []*decision) (steps volumeSteps) {
 			continue
 		}
 		s := Step{Kind: "volume", Name: v.Name}
-		if s.State, s.Why = m.volume(&v, decisions); s.State == Copy {
+		s.State, s.Why = m.volume(&v, decisions)
+		if s.State == Copy {
 			s.do = func(ctx context.Context) error { return m.copyVolume(ctx, v) }
 			if mounted(v.Options) {
 				s.do = func(ctx context.Context) error { return m.describeVolume(ctx, v) }

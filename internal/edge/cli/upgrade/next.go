@@ -154,7 +154,8 @@ func (v View) quorumRisk(next Node) string {
 			failed = append(failed, n.Name)
 		}
 	}
-	if working = min(working, v.Reachable); v.Voters < 3 || working-1 > v.Voters/2 {
+	working = min(working, v.Reachable)
+	if v.Voters < 3 || working-1 > v.Voters/2 {
 		return ""
 	}
 	text := fmt.Sprintf("restarting %s would end the quorum, because only %d of %d managers work", next.Name, working, v.Voters)

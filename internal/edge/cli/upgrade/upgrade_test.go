@@ -28,7 +28,8 @@ func nodes(text string) (list []Node) {
 				n.Version = version
 			}
 		}
-		if n.Registered = n.Version; has("stale") {
+		n.Registered = n.Version
+		if has("stale") {
 			n.Registered = old
 		}
 		if has("faulty") {
@@ -126,7 +127,8 @@ func TestNext(t *testing.T) {
 			case !c.wait && (early != late || late.Node.Name != c.want && (late.Verdict != Done || c.want != "done")):
 				t.Errorf("%+v, then %+v; want %s", early, late, c.want)
 			}
-			if v.Calm = 0; !c.wait && (Next(v).Verdict == Wait) != (c.last != "") {
+			v.Calm = 0
+			if !c.wait && (Next(v).Verdict == Wait) != (c.last != "") {
 				t.Errorf("before the swarm has settled: %+v", Next(v))
 			}
 		})

@@ -37,13 +37,16 @@ func storeContainer(c *swarm.ContainerSpec) (*api.ContainerSpec, error) {
 		return nil, invalid("invalid Isolation: %q", c.Isolation) // the others are for Windows
 	}
 	var err error
-	if out.Privileges, err = storePrivileges(c.Privileges); err != nil {
+	out.Privileges, err = storePrivileges(c.Privileges)
+	if err != nil {
 		return nil, err
 	}
-	if out.Mounts, err = tryEach(c.Mounts, storeMount); err != nil {
+	out.Mounts, err = tryEach(c.Mounts, storeMount)
+	if err != nil {
 		return nil, err
 	}
-	if out.Configs, err = tryEach(present(c.Configs), storeConfigReference); err != nil {
+	out.Configs, err = tryEach(present(c.Configs), storeConfigReference)
+	if err != nil {
 		return nil, err
 	}
 	return out, nil

@@ -14,7 +14,8 @@ func storePrivileges(p *swarm.Privileges) (*api.Privileges, error) {
 	}
 	out := &api.Privileges{NoNewPrivileges: p.NoNewPrivileges}
 	var err error
-	if out.CredentialSpec, err = storeCredentials(p.CredentialSpec); err != nil {
+	out.CredentialSpec, err = storeCredentials(p.CredentialSpec)
+	if err != nil {
 		return nil, err
 	}
 	if s := p.SELinuxContext; s != nil {

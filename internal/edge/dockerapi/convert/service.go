@@ -22,16 +22,20 @@ func StoreServiceSpec(s swarm.ServiceSpec, legacy []swarm.NetworkAttachmentConfi
 		template.Networks = legacy
 	}
 	var err error
-	if out.Task, err = storeTaskSpec(template); err != nil {
+	out.Task, err = storeTaskSpec(template)
+	if err != nil {
 		return nil, err
 	}
-	if out.Update, err = storeUpdate(s.UpdateConfig); err != nil {
+	out.Update, err = storeUpdate(s.UpdateConfig)
+	if err != nil {
 		return nil, err
 	}
-	if out.Rollback, err = storeUpdate(s.RollbackConfig); err != nil {
+	out.Rollback, err = storeUpdate(s.RollbackConfig)
+	if err != nil {
 		return nil, err
 	}
-	if out.Endpoint, err = storeEndpoint(s.EndpointSpec); err != nil {
+	out.Endpoint, err = storeEndpoint(s.EndpointSpec)
+	if err != nil {
 		return nil, err
 	}
 	if template.PluginSpec != nil && s.Mode == (swarm.ServiceMode{}) {

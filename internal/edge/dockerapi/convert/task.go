@@ -33,13 +33,15 @@ func storeTaskSpec(t swarm.TaskSpec) (*api.TaskSpec, error) {
 		Placement: storePlacement(t.Placement), LogDriver: storeDriver(t.LogDriver), ForceUpdate: t.ForceUpdate,
 		Networks: each(t.Networks, StoreAttachmentConfig),
 	}
-	if out.Resources, err = storeResources(t.Resources); err != nil {
+	out.Resources, err = storeResources(t.Resources)
+	if err != nil {
 		return nil, err
 	}
 	if t.Resources != nil && t.Resources.Limits != nil {
 		container.PidsLimit = t.Resources.Limits.Pids
 	}
-	if out.Restart, err = storeRestart(t.RestartPolicy); err != nil {
+	out.Restart, err = storeRestart(t.RestartPolicy)
+	if err != nil {
 		return nil, err
 	}
 	return out, nil

@@ -55,7 +55,8 @@ func (a *API) createContainer(w http.ResponseWriter, r *http.Request) error {
 		if m.Type != mount.TypeImage || m.Source == "" {
 			continue
 		}
-		if mounted[m.Source], err = a.signedDigest(r.Context(), m.Source); err != nil {
+		mounted[m.Source], err = a.signedDigest(r.Context(), m.Source)
+		if err != nil {
 			return err
 		}
 	}

@@ -66,7 +66,8 @@ func (d *detachReader) Read(p []byte) (int, error) {
 func (d *detachReader) scan(input []byte) {
 	for i, b := range input {
 		if b == d.keys[d.held] {
-			if d.held++; d.held == len(d.keys) {
+			d.held++
+			if d.held == len(d.keys) {
 				d.held, d.err = 0, io.EOF
 				d.detach()
 				return

@@ -146,11 +146,13 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 		return err
 	}
 	disk.Images, disk.BuildCache, disk.Reclaimable = layers.Images, layers.BuildCache, layers.BuildCache
-	if disk.Volumes, disk.Other, err = a.measureFiles(r.Context()); err != nil {
+	disk.Volumes, disk.Other, err = a.measureFiles(r.Context())
+	if err != nil {
 		return err
 	}
 	disk.Damaged = dataroot.DamagedSize(r.Context(), a.cfg.DataRoot)
-	if disk.Containers, err = a.containerBytes(r); err != nil {
+	disk.Containers, err = a.containerBytes(r)
+	if err != nil {
 		return err
 	}
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {

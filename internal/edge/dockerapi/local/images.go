@@ -41,7 +41,8 @@ func (a *API) listImages(w http.ResponseWriter, r *http.Request) error {
 	}
 	shared := map[string]int64{}
 	if httpapi.Bool(r, "shared-size") {
-		if shared, _, err = a.sharedSizes(r.Context(), all); err != nil {
+		shared, _, err = a.sharedSizes(r.Context(), all)
+		if err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,8 @@ func (a *API) listContainers(w http.ResponseWriter, r *http.Request) error {
 	}
 	limit := 0
 	if text := r.URL.Query().Get("limit"); text != "" {
-		if limit, err = strconv.Atoi(text); err != nil {
+		limit, err = strconv.Atoi(text)
+		if err != nil {
 			return model.Errorf(model.Invalid, "invalid value for \"limit\": %v", err)
 		}
 	}

@@ -38,7 +38,8 @@ func (a *API) searchImages(w http.ResponseWriter, r *http.Request) error {
 	}
 	limit := usualResults
 	if text := r.URL.Query().Get("limit"); text != "" {
-		if limit, err = strconv.Atoi(text); err != nil || limit < 0 || limit > mostResults {
+		limit, err = strconv.Atoi(text)
+		if err != nil || limit < 0 || limit > mostResults {
 			return model.Errorf(model.Invalid, "limit %s is outside the range of [1, %d]", text, mostResults)
 		}
 		if limit == 0 { // clients send 0 for the default

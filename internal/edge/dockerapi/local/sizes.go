@@ -35,7 +35,8 @@ func (a *API) addSizes(ctx context.Context, c *container.InspectResponse) error 
 	var written, all int64
 	if engine, ok := a.cfg.Engine.(sizer); ok {
 		var err error
-		if written, all, err = engine.ContainerUsage(ctx, c.ID); err != nil {
+		written, all, err = engine.ContainerUsage(ctx, c.ID)
+		if err != nil {
 			if _, gone := a.engine.Inspect(ctx, c.ID); model.KindOf(gone) != model.NotFound {
 				return err
 			}
@@ -57,11 +58,13 @@ func (a *API) sharedSizes(ctx context.Context, all []image.Summary) (shared map[
 	}
 	layers, users := map[string]map[string]int64{}, map[string]int{}
 	for _, i := range all {
-		if layers[i.ID], err = engine.ImageLayers(ctx, i.ID); err != nil && model.KindOf(err) != model.NotFound {
+		layers[i.ID], err = engine.ImageLayers(ctx, i.ID)
+		if err != nil && model.KindOf(err) != model.NotFound {
 			return nil, 0, err
 		}
 		for name, size := range layers[i.ID] {
-			if users[name]++; users[name] == 1 {
+			users[name]++
+			if users[name] == 1 {
 				total += size
 			}
 		}

@@ -27,10 +27,12 @@ func (a *API) containerLogs(w http.ResponseWriter, r *http.Request) error {
 	}
 	q := r.URL.Query()
 	var err error
-	if opts.Since, err = httpapi.Time(q.Get("since")); err != nil {
+	opts.Since, err = httpapi.Time(q.Get("since"))
+	if err != nil {
 		return model.Errorf(model.Invalid, "invalid value for \"since\": %v", err)
 	}
-	if opts.Until, err = httpapi.Time(q.Get("until")); err != nil {
+	opts.Until, err = httpapi.Time(q.Get("until"))
+	if err != nil {
 		return model.Errorf(model.Invalid, "invalid value for \"until\": %v", err)
 	}
 	if tail := q.Get("tail"); tail != "" && tail != "all" {

@@ -100,7 +100,8 @@ func (a *API) pruneVolumes(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if opts.All, err = f.Bool("all", httpapi.RequestVersion(r).Before(42)); err != nil {
+	opts.All, err = f.Bool("all", httpapi.RequestVersion(r).Before(42))
+	if err != nil {
 		return err
 	}
 	names, reclaimed, err := a.engine.PruneVolumes(r.Context(), opts)

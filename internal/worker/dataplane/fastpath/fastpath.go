@@ -57,12 +57,14 @@ func (p *Path) load() (err error) {
 	if err := p.tables.open(); err != nil {
 		return err
 	}
-	if p.programs, err = ebpf.NewMap(&ebpf.MapSpec{
+	p.programs, err = ebpf.NewMap(&ebpf.MapSpec{
 		Name: "skep_programs", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 1,
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
-	if p.entry, err = loadProgram("skep_entry", entry(p.programs)); err != nil {
+	p.entry, err = loadProgram("skep_entry", entry(p.programs))
+	if err != nil {
 		return err
 	}
 	program, err := loadProgram("skep_forward", forward(&p.tables))

@@ -121,7 +121,8 @@ func (f *foreign) walk(ch *nftables.Chain, p testPacket, depth int) (outcome, er
 	rules, known := f.rules[ch]
 	if !known {
 		var err error
-		if rules, err = f.c.GetRules(ch.Table, ch); err != nil {
+		rules, err = f.c.GetRules(ch.Table, ch)
+		if err != nil {
 			return passed, fmt.Errorf("list rules of chain %s of table %s: %w", ch.Name, ch.Table.Name, err)
 		}
 		f.rules[ch] = rules

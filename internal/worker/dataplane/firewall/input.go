@@ -62,7 +62,8 @@ func (o *Others) arrivals(w Traffic, outside string) []testPacket {
 		}
 		p := testPacket{in: link.Name, inIndex: link.Index, dst: own.Addr(), state: expr.CtStateBitNEW, port: port}
 		for _, peer := range w.Peers {
-			if p.src = peer; peer.Is4() == p.dst.Is4() {
+			p.src = peer
+			if peer.Is4() == p.dst.Is4() {
 				out = append(out, p)
 			}
 		}
@@ -108,7 +109,8 @@ func (o *Others) dataLink(addr netip.Addr, outside string) (link netlink.LinkAtt
 	addrs, _ := kernel.Dump(func() ([]netlink.Addr, error) { return o.host.Handle.AddrList(nil, netlink.FAMILY_ALL) })
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP)
-		if ip = ip.Unmap(); ip != addr && (a.Label != outside || own.IsValid()) {
+		ip = ip.Unmap()
+		if ip != addr && (a.Label != outside || own.IsValid()) {
 			continue
 		}
 		if l, err := o.host.Handle.LinkByIndex(a.LinkIndex); err == nil {
@@ -162,7 +164,8 @@ func (o *Others) closeUnused(f *foreign, arrivals []testPacket) error {
 			err = errors.Join(err, f.c.DelRule(r))
 		}
 	}
-	if err = errors.Join(err, f.c.Flush()); err != nil {
+	err = errors.Join(err, f.c.Flush())
+	if err != nil {
 		return fmt.Errorf("remove rules from other firewalls: %w", err)
 	}
 	return nil

@@ -75,10 +75,12 @@ func (s *Space) Pair(attrs netlink.LinkAttrs, far *Space, name string, hardware 
 	if err := s.Handle.LinkAdd(Veth(attrs, far.NS, name, hardware)); err != nil {
 		return nil, nil, fmt.Errorf("make link %s: %w", attrs.Name, err)
 	}
-	if here, err = s.Handle.LinkByName(attrs.Name); err != nil {
+	here, err = s.Handle.LinkByName(attrs.Name)
+	if err != nil {
 		return nil, nil, fmt.Errorf("find link %s: %w", attrs.Name, err)
 	}
-	if there, err = far.Handle.LinkByName(name); err != nil {
+	there, err = far.Handle.LinkByName(name)
+	if err != nil {
 		return nil, nil, fmt.Errorf("find link %s: %w", name, err)
 	}
 	return here, there, nil

@@ -152,7 +152,8 @@ func Dump[T any](list func() ([]T, error)) (out []T, err error) {
 // RetryDump retries list while its dump is interrupted by concurrent changes.
 func RetryDump(list func() error) (err error) {
 	for range dumpTries {
-		if err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
+		err = list()
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
 	}

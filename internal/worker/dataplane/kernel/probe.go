@@ -19,7 +19,8 @@ func (f *Switch) EnsureProbeDevice(letters string, like, mtu int) (index, port i
 	if !ok {
 		return 0, 0, fmt.Errorf("find the VXLAN device that %s follows: %w", name, err)
 	}
-	if link, err = f.Find(name); err != nil {
+	link, err = f.Find(name)
+	if err != nil {
 		return 0, 0, err
 	}
 	if have, ok := link.(*netlink.Vxlan); link != nil &&
@@ -37,7 +38,8 @@ func (f *Switch) EnsureProbeDevice(letters string, like, mtu int) (index, port i
 		if err := f.sockets.LinkAdd(want); err != nil {
 			return 0, 0, fmt.Errorf("create %s: %w", name, err)
 		}
-		if link, err = f.Handle.LinkByName(name); err != nil {
+		link, err = f.Handle.LinkByName(name)
+		if err != nil {
 			return 0, 0, fmt.Errorf("find %s: %w", name, err)
 		}
 	}

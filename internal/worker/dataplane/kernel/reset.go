@@ -193,7 +193,8 @@ func sendSYNACK(t tuple) error {
 	segment[12], segment[13] = headerSize/4<<4, synAck
 	pseudoHeader := slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, unix.IPPROTO_TCP, 0, headerSize})
 	binary.BigEndian.PutUint16(segment[16:], checksum(append(pseudoHeader, segment...)))
-	if err = unix.Bind(fd, sockaddr(from)); err == nil {
+	err = unix.Bind(fd, sockaddr(from))
+	if err == nil {
 		err = unix.Sendto(fd, segment, 0, sockaddr(to))
 	}
 	if err != nil {

@@ -136,7 +136,8 @@ func (f *Switch) EnsureBridge(vni uint32, mtu int, x *Report, what string) (netl
 		if err := f.Handle.LinkAdd(&netlink.Bridge{LinkAttrs: attrs, MulticastSnooping: &off}); err != nil && !errors.Is(err, syscall.EEXIST) {
 			return nil, fmt.Errorf("make bridge %s: %w", name, err)
 		}
-		if link, err = f.Handle.LinkByName(name); err != nil {
+		link, err = f.Handle.LinkByName(name)
+		if err != nil {
 			return nil, fmt.Errorf("find bridge %s: %w", name, err)
 		}
 	} else if link.Attrs().Flags&net.FlagUp == 0 && !x.Add(KindLink, "%s: bridge is down", what) {
@@ -205,7 +206,8 @@ func (f *Switch) ensureVXLAN(
 		case err != nil:
 			return nil, fmt.Errorf("make %s to port %d: %w", want.Name, want.Port, err)
 		}
-		if link, err = f.Handle.LinkByName(want.Name); err != nil {
+		link, err = f.Handle.LinkByName(want.Name)
+		if err != nil {
 			return nil, fmt.Errorf("find %s: %w", want.Name, err)
 		}
 	}

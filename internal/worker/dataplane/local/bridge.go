@@ -59,7 +59,8 @@ func (b *Bridge) Claim(pools []subnet.Pool, mtu int) (address netip.Prefix, err 
 		return address, fmt.Errorf("lock network namespace: %w", err)
 	}
 	defer unix.Flock(int(b.host.NS), unix.LOCK_UN) //nolint:errcheck // closing it would unlock it as well
-	if address, err = FreeNetwork(b.host.Handle, pools, nil, nil); err != nil {
+	address, err = FreeNetwork(b.host.Handle, pools, nil, nil)
+	if err != nil {
 		return netip.Prefix{}, err
 	}
 	return address, b.Ensure(Plan{Address: address, MTU: mtu}, &kernel.Report{Repair: true})

@@ -59,7 +59,8 @@ func (b *Bridge) groupOf(l Link) uint32 {
 		return groupIsolated
 	case b.filter.Rules == nil:
 		rules := b.filterRules()
-		if b.noFilter = rules.Write(b.host.NS) != nil; b.noFilter {
+		b.noFilter = rules.Write(b.host.NS) != nil
+		if b.noFilter {
 			return groupIsolated
 		}
 		b.filter.Want(rules)

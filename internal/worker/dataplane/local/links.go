@@ -54,7 +54,8 @@ func (b *Bridge) Connect(l Link, gateway netip.Addr, mtu int) error {
 		if err := b.addVeth(l, in.NS, mtu); err != nil {
 			return err
 		}
-		if eth, err = h.LinkByName(l.Name); err != nil {
+		eth, err = h.LinkByName(l.Name)
+		if err != nil {
 			return fmt.Errorf("find %s: %w", l.Name, err)
 		}
 	}
@@ -72,7 +73,8 @@ func (b *Bridge) Connect(l Link, gateway netip.Addr, mtu int) error {
 		return fmt.Errorf("bring up %s: %w", l.Name, err)
 	}
 	route := &netlink.Route{LinkIndex: eth.Attrs().Index, Gw: gateway.AsSlice(), MTU: l.routeMTU(mtu)}
-	if err = h.RouteAdd(route); errors.Is(err, syscall.EEXIST) {
+	err = h.RouteAdd(route)
+	if errors.Is(err, syscall.EEXIST) {
 		err = setRouteMTU(h, eth, route.MTU)
 	}
 	if err != nil {

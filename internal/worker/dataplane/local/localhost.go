@@ -183,7 +183,8 @@ func (l *Localhost) receive(ctx context.Context, socket net.PacketConn) {
 			if many {
 				continue
 			}
-			if server, err = l.dial(ctx, "udp4"); err != nil {
+			server, err = l.dial(ctx, "udp4")
+			if err != nil {
 				continue
 			}
 			mu.Lock()

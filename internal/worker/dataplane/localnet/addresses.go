@@ -69,11 +69,13 @@ func (ns *Networks) assignSubnets(b *bridge, req *network.CreateRequest, default
 		}
 		b.Subnet = free.Masked()
 	}
-	if b.Gateway, err = b.gatewayIn(b.Subnet, four.Gateway); err != nil {
+	b.Gateway, err = b.gatewayIn(b.Subnet, four.Gateway)
+	if err != nil {
 		return err
 	}
 	if r := four.IPRange; r.IsValid() {
-		if b.Range = r.Masked(); !b.Subnet.Contains(b.Range.Addr()) || b.Range.Bits() < b.Subnet.Bits() {
+		b.Range = r.Masked()
+		if !b.Subnet.Contains(b.Range.Addr()) || b.Range.Bits() < b.Subnet.Bits() {
 			return model.Errorf(model.Invalid, "invalid network config:\ninvalid ip-range %s: parent subnet %s doesn't contain ip-range",
 				r, b.Subnet)
 		}
@@ -173,7 +175,8 @@ func (b *bridge) allocate(id string, wanted []netip.Addr) error {
 			from = b.Range
 		}
 		var ok bool
-		if addr, ok = local.NextFree(from, b.Last, reserved); !ok {
+		addr, ok = local.NextFree(from, b.Last, reserved)
+		if !ok {
 			return model.Errorf(model.Exhausted, "no address is free in network %s (%s): make one with a larger --subnet", b.Name, from)
 		}
 		b.Last = addr

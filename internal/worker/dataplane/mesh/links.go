@@ -106,7 +106,8 @@ func (m *Mesh) ensureLinks(space *kernel.Space, f *kernel.Switch, bridge int, ad
 		return err
 	}
 	if x.Repair {
-		if m.plan.Hop, err = m.plan.Claim(); err != nil {
+		m.plan.Hop, err = m.plan.Claim()
+		if err != nil {
 			return err
 		}
 	}
@@ -154,7 +155,8 @@ func (m *Mesh) ensurePair(space *kernel.Space, mtu int, x *kernel.Report) error 
 		}
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MTU, attrs.HardwareAddr = name, mtu, kernel.LocalMAC(host.V4)
-		if near, far, err = out.Pair(attrs, space, ToHost, kernel.LocalMAC(inner.V4)); err != nil {
+		near, far, err = out.Pair(attrs, space, ToHost, kernel.LocalMAC(inner.V4))
+		if err != nil {
 			return err
 		}
 	}
@@ -197,7 +199,8 @@ func (m *Mesh) ensureIngressLink(space *kernel.Space, f *kernel.Switch, bridge, 
 		}
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MTU, attrs.MasterIndex, attrs.Flags = ToIngress, mtu, bridge, net.FlagUp
-		if outer, leg, err = f.Pair(attrs, space, ToIngress, mac[:]); err != nil {
+		outer, leg, err = f.Pair(attrs, space, ToIngress, mac[:])
+		if err != nil {
 			return err
 		}
 	}

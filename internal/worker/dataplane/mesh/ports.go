@@ -181,7 +181,8 @@ func (m *Mesh) Avoid(ports []runtime.PortBinding) {
 		if b.Protocol == "tcp" {
 			p[0] = unix.IPPROTO_TCP
 		}
-		if m.avoided[p] = true; m.held[p].sockets != nil {
+		m.avoided[p] = true
+		if m.held[p].sockets != nil {
 			m.freePort(p)
 		}
 	}

@@ -264,7 +264,8 @@ func (t *target) evaluate() {
 	if !t.pending {
 		return
 	}
-	if t.pending = false; t.failures() == 0 {
+	t.pending = false
+	if t.failures() == 0 {
 		t.since = t.probed
 	}
 	switch {

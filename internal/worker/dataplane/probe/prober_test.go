@@ -28,7 +28,8 @@ type conn struct {
 func (c *conn) Send(to Peer, payload []byte, size int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sent++; c.conns[to.ID] != nil && (c.passes == nil || c.passes(c.id, to.ID, size)) {
+	c.sent++
+	if c.conns[to.ID] != nil && (c.passes == nil || c.passes(c.id, to.ID, size)) {
 		c.conns[to.ID].in <- payload
 	}
 	return nil

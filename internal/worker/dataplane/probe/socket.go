@@ -59,7 +59,8 @@ func openSocket(ns netns.NsHandle, index int, protocol uint16, configure func(fd
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize)
 	var err error
 	s.raw, err = s.file.SyscallConn()
-	if err = errors.Join(err, configure(fd), unix.Bind(fd, &s.to)); err != nil {
+	err = errors.Join(err, configure(fd), unix.Bind(fd, &s.to))
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("set up packet socket for probes: %w", err), s.Close())
 	}
 	return s, nil

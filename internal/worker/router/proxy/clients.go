@@ -76,7 +76,8 @@ func (s *clients) remove(c *conn) {
 	}
 	delete(s.conns, c)
 	if c.client != nil {
-		if c.client.conns--; c.client.conns == 0 {
+		c.client.conns--
+		if c.client.conns == 0 {
 			delete(s.byRange, c.client.addresses)
 		}
 	}

@@ -89,7 +89,8 @@ func (x *exchange) sendOn(c *directConn, t *task, out *http.Request) (*http.Resp
 	}
 	response, err := c.roundTrip(out, x.shortBody, t.timeout)
 	t.link.done(&c.abort)
-	if err = c.explain(err); err != nil {
+	err = c.explain(err)
+	if err != nil {
 		body.end(err)
 		return nil, err
 	}

@@ -76,7 +76,8 @@ func (p *directPool) takeLocked() *directConn {
 func (p *directPool) takeOrWait(freed chan *directConn) (c *directConn, waiter *list.Element) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c = p.takeLocked(); c != nil {
+	c = p.takeLocked()
+	if c != nil {
 		return c, nil
 	}
 	return nil, p.waiting.PushBack(freed)
@@ -152,7 +153,8 @@ func (p *directPool) keep(c *directConn) bool {
 		return false
 	}
 	c.idleSince = time.Now()
-	if p.idle = append(p.idle, c); !p.expiring {
+	p.idle = append(p.idle, c)
+	if !p.expiring {
 		p.expiring = true
 		time.AfterFunc(pooledTimeout, p.expire)
 	}
@@ -168,7 +170,8 @@ func (p *directPool) expire() {
 	}
 	expired := slices.Clone(p.idle[:n])
 	p.idle = slices.Delete(p.idle, 0, n)
-	if p.expiring = len(p.idle) > 0; p.expiring {
+	p.expiring = len(p.idle) > 0
+	if p.expiring {
 		time.AfterFunc(pooledTimeout-time.Since(p.idle[0].idleSince), p.expire)
 	}
 	p.mu.Unlock()

@@ -28,11 +28,13 @@ func (x *exchange) forward(rest string) {
 	defer x.upload.finish()
 	failed := x.readShortBody()
 	if failed == nil {
-		if failed = x.tryTasks(out, upgrade != ""); failed == nil {
+		failed = x.tryTasks(out, upgrade != "")
+		if failed == nil {
 			return
 		}
 	}
-	if x.status = x.statusOf(failed); x.status == statusClientGone {
+	x.status = x.statusOf(failed)
+	if x.status == statusClientGone {
 		panic(http.ErrAbortHandler)
 	}
 	if errors.Is(failed, errMaintenance) {
@@ -120,7 +122,8 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 	}
 	// Like a websocket, a subscription to events must not delay the task's stop. An event stream in response to another
 	// method is the result of a request, and ends.
-	if endless = out.Method == http.MethodGet && strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream"); endless {
+	endless = out.Method == http.MethodGet && strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream")
+	if endless {
 		t.finish(start, response.StatusCode)
 	}
 	return x.relay(response)

@@ -160,7 +160,8 @@ func (c *checkedRequest) decide(response *http.Response) error {
 		if _, err := io.Copy(io.Discard, io.LimitReader(response.Body, maxCheckBody)); err != nil {
 			return err
 		}
-		if c.admitted = true; x.granted == nil { // the first check has the request's own spelling
+		c.admitted = true
+		if x.granted == nil { // the first check has the request's own spelling
 			x.granted = response.Header
 		}
 		return nil

@@ -34,7 +34,8 @@ func (t *task) acceptsH2C(ctx context.Context, authority string) (bool, error) {
 	_ = c.SetDeadline(time.Now().Add(maxConnectTimeout)) // on a closed connection, the write fails as well
 	const typeOffset, settingsFrame = 3, 4
 	reply := make([]byte, typeOffset+1)
-	if _, err = io.WriteString(c, h2cGreeting); err == nil {
+	_, err = io.WriteString(c, h2cGreeting)
+	if err == nil {
 		_, err = io.ReadFull(c, reply)
 	}
 	hasResponded := err == nil

@@ -12,7 +12,8 @@ import (
 func removeHopHeaders(h http.Header) {
 	for _, list := range h["Connection"] {
 		for name := range strings.SplitSeq(list, ",") {
-			if name = strings.TrimSpace(name); !strings.EqualFold(name, "keep-alive") {
+			name = strings.TrimSpace(name)
+			if !strings.EqualFold(name, "keep-alive") {
 				h.Del(name)
 			}
 		}

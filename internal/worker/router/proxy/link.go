@@ -46,7 +46,8 @@ func (l *link) add(c net.Conn) net.Conn {
 	watched := &taskConn{newSocket(c), raw, l}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.conns[watched] = struct{}{}; !l.watching {
+	l.conns[watched] = struct{}{}
+	if !l.watching {
 		l.watching = true
 		time.AfterFunc(checkInterval, l.check)
 	}
@@ -70,13 +71,15 @@ func (l *link) done(cancel *context.CancelCauseFunc) {
 func (l *link) check() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.watching = len(l.conns) > 0; !l.watching {
+	l.watching = len(l.conns) > 0
+	if !l.watching {
 		return
 	}
 	unreachable := true
 	for c := range l.conns {
 		silence, unanswered := c.silence()
-		if unreachable = unreachable && silence >= unreachableAfter; unanswered && silence >= progressTimeout {
+		unreachable = unreachable && silence >= unreachableAfter
+		if unanswered && silence >= progressTimeout {
 			_ = c.Conn.Close() // the transport then calls Close
 		}
 	}

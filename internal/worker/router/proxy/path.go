@@ -153,7 +153,8 @@ func looseSegments(path string) []string { return splitLoosely(strings.ToLower(u
 func splitLoosely(decoded string) []string {
 	segments := []string{}
 	for s := range strings.FieldsFuncSeq(decoded, isSlash) {
-		if s, _, _ = strings.Cut(s, ";"); s != "" {
+		s, _, _ = strings.Cut(s, ";")
+		if s != "" {
 			segments = append(segments, s)
 		}
 	}
@@ -171,7 +172,8 @@ func validPath(path string) bool {
 		return true
 	}
 	for s := range strings.FieldsFuncSeq(path, isSlash) {
-		if s, _, _ = strings.Cut(s, ";"); s == "." || s == ".." {
+		s, _, _ = strings.Cut(s, ";")
+		if s == "." || s == ".." {
 			return false
 		}
 	}

@@ -62,7 +62,8 @@ func (b *buckets) evict(now time.Time) {
 		if tokens := bucket.TokensAt(now); tokens > most {
 			fullest, most = client, tokens
 		}
-		if seen++; seen == candidates {
+		seen++
+		if seen == candidates {
 			break
 		}
 	}

@@ -70,7 +70,8 @@ func (r *recorder) take() *Activity {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a := r.activity
-	if r.activity = nil; a != nil {
+	r.activity = nil
+	if a != nil {
 		r.logBytes = len(a.Log)
 	}
 	return a

@@ -28,7 +28,8 @@ type Outcomes struct {
 }
 
 func (o *Outcomes) add(failed bool, now time.Time) {
-	if o.Count, o.Failures, o.at = min(o.Count+1, outcomeBits), o.Failures<<1, now; failed {
+	o.Count, o.Failures, o.at = min(o.Count+1, outcomeBits), o.Failures<<1, now
+	if failed {
 		o.Failures |= 1
 	}
 }
@@ -108,7 +109,8 @@ func (v *versionResponses) url(x *exchange) *URLResponses {
 			if u == nil || other.at.Before(u.at) {
 				u = other
 			}
-			if n++; n == candidates {
+			n++
+			if n == candidates {
 				break
 			}
 		}

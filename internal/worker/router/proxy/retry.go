@@ -41,7 +41,8 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 		}
 		if mustCheck {
 			t.release() // the check may take long
-			if out = x.readmit(out, earlier); out == nil {
+			out = x.readmit(out, earlier)
+			if out == nil {
 				return nil
 			}
 			continue

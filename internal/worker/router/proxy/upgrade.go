@@ -162,7 +162,8 @@ func (t *tunnel) copy(to, from net.Conn, first []byte) {
 		_ = to.SetReadDeadline(time.Now().Add(progressTimeout))
 		return
 	}
-	if _, _ = to.Close(), from.Close(); !t.ended.Swap(true) {
+	_, _ = to.Close(), from.Close()
+	if !t.ended.Swap(true) {
 		t.pool.requests.add(-1)
 		t.pool.upgraded.Add(-1)
 		t.pool.tunnels.remove(t.backend)

@@ -35,7 +35,8 @@ func (e *Engine) Commit(ctx context.Context, ref string, pause bool, img runtime
 		return "", err
 	}
 	m.CreatedBy = strings.Join(docker.Argv(s.Config), " ")
-	if m.Base, err = e.images.Resolve(ctx, s.ImageID); err != nil {
+	m.Base, err = e.images.Resolve(ctx, s.ImageID)
+	if err != nil {
 		return "", fmt.Errorf("find the image of the container: %w", err)
 	}
 	if pause && s.Status == container.StateRunning {
@@ -74,7 +75,8 @@ func (e *Engine) ImportImage(ctx context.Context, archive io.Reader, img runtime
 func made(img runtime.NewImage, of *container.Config) (images.Made, error) {
 	m := images.Made{Platform: img.Platform, Author: img.Author, Comment: img.Comment}
 	var err error
-	if m.Name, err = images.CheckName(img.Name); err != nil {
+	m.Name, err = images.CheckName(img.Name)
+	if err != nil {
 		return m, err
 	}
 	cfg := *of

@@ -40,11 +40,13 @@ func (e *Engine) withFiles(ctx context.Context, ref string, write bool, f func(*
 		}
 	}
 	if write {
-		if c, err = e.acquire(ctx, c.id); err != nil {
+		c, err = e.acquire(ctx, c.id)
+		if err != nil {
 			return err
 		}
 		defer c.release()
-		if s = e.view(c); isRunning(s) {
+		s = e.view(c)
+		if isRunning(s) {
 			return model.Errorf(model.Conflict, "container %s was started meanwhile", c.id)
 		}
 	}

@@ -122,7 +122,8 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err := e.assignLabels(&c.saved); err != nil {
 		return "", nil, err
 	}
-	if c.rootfs, err = e.prepareRoot(ctx, id, cfg.Image, img); err != nil {
+	c.rootfs, err = e.prepareRoot(ctx, id, cfg.Image, img)
+	if err != nil {
 		return "", nil, err
 	}
 	if err := limitRoot(c); err != nil {
@@ -148,14 +149,15 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		return "", nil, fmt.Errorf("make container directory: %w", err)
 	}
 	defer e.volumes.Release(context.WithoutCancel(ctx), id) // the record holds them by then; a rollback runs later and may remove them
-	if c.Mounts, c.Anon, err = e.volumes.Mounts(ctx, volumes.Request{
+	c.Mounts, c.Anon, err = e.volumes.Mounts(ctx, volumes.Request{
 		Container: id, Config: cfg, Host: host, Rootfs: c.rootfs, Journal: e.volumeJournal(id), MountsOf: e.mountsOf,
 		Image: func(ctx context.Context, ref string) (*volumes.Image, error) {
 			return e.mountedImage(ctx, id, ref, opts.Mounted[ref])
 		},
 		Relabel: opts.Relabel, Within: opts.Within, User: lookupUser, Seeds: seeds,
 		OnlyTop: opts.OnlyTop, MountTimeout: mountTimeoutFor(&c.saved), Warn: func(text string) { warnings = append(warnings, text) },
-	}); err != nil {
+	})
+	if err != nil {
 		return "", nil, err
 	}
 	for i, m := range c.Mounts {

@@ -46,7 +46,8 @@ func (e *Engine) DialPort(ctx context.Context, ref string, port uint16) (conn ne
 		}
 		for _, addr := range addrs {
 			var err error
-			if conn, err = new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, netip.AddrPortFrom(addr, port)); err == nil {
+			conn, err = new(net.Dialer).DialTCP(ctx, "tcp", netip.AddrPort{}, netip.AddrPortFrom(addr, port))
+			if err == nil {
 				return nil
 			}
 			first = cmp.Or(first, err)

@@ -202,7 +202,8 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		cfg.Namespace = "skep"
 	}
 	if cfg.Address != "" {
-		if cfg.Namespace, err = sharedNamespace(ctx, cfg); err != nil {
+		cfg.Namespace, err = sharedNamespace(ctx, cfg)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -231,7 +232,8 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 			err = errors.Join(err, e.Close())
 		}
 	}()
-	if e.metrics, err = newMetrics(cfg.Registerer); err != nil {
+	e.metrics, err = newMetrics(cfg.Registerer)
+	if err != nil {
 		return nil, err
 	}
 	for _, dir := range []string{
@@ -269,7 +271,8 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		}, e.runtimes.last)
 		address = e.own.Address()
 	}
-	if e.client, err = newClient(address, cfg.Namespace); err != nil {
+	e.client, err = newClient(address, cfg.Namespace)
+	if err != nil {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", address, err)
 	}
 	e.groups = newGroups(e)
@@ -287,11 +290,12 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	logs := forwarder.Local()
 	logs.Go, logs.Log, logs.Plugins = e.background, cfg.Log, e.PluginFinder()
 	e.forwarder = forwarder.New(logs)
-	if e.volumes, err = volumes.Open(volumes.Config{
+	e.volumes, err = volumes.Open(volumes.Config{
 		Dir: filepath.Join(cfg.Root, "volumes"), Records: e.db.Bucket(volumes.Records()), Users: e.volumeUsers, Running: e.volumeRuns,
 		Publish: e.bus.Publish, Docker: hostfs.Docker{DataRoot: cfg.Root},
 		RecursiveReadOnly: func() error { return e.runtimes.last().RecursiveReadOnly() }, Plugins: e.PluginFinder(), Log: cfg.Log,
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	e.Volumes, e.VolumeIdentifier, e.VolumeTransfers, e.VolumeGuard, e.VolumeFiles = e.volumes, e.volumes, e.volumes, e.volumes, e.volumes

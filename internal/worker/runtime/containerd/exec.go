@@ -107,7 +107,8 @@ func (t execTarget) task(ctx context.Context, pid int) (ctd.Task, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find container of exec: %w", err)
 	}
-	if task, err = loaded.Task(ctx, nil); err != nil {
+	task, err = loaded.Task(ctx, nil)
+	if err != nil {
 		return nil, fmt.Errorf("find task of exec: %w", err)
 	}
 	t.e.mu.Lock()

@@ -20,7 +20,8 @@ import (
 func (e *Engine) writeFiles(c *record, all []runtime.File, secretEnv []string, lookupUser func() (specs.User, error)) (err error) {
 	archives, files := seed.Take(all, volumespec.ScratchDir)
 	for i, f := range files {
-		if files[i].UID, files[i].GID, err = c.UserNS.ToHost(f.UID, f.GID); err != nil {
+		files[i].UID, files[i].GID, err = c.UserNS.ToHost(f.UID, f.GID)
+		if err != nil {
 			return fmt.Errorf("owner of %s: %w", f.Path, err)
 		}
 	}

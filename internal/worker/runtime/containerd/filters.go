@@ -75,7 +75,8 @@ func (f *filterCache) annotate(ctx context.Context, spec *specs.Spec) error {
 	data, ok := f.known.Load(key)
 	if !ok {
 		var filter []byte
-		if filter, err = f.load(ctx, key, spec.Linux.Seccomp); filter == nil {
+		filter, err = f.load(ctx, key, spec.Linux.Seccomp)
+		if filter == nil {
 			return err
 		}
 		data = base64.StdEncoding.EncodeToString(filter)

@@ -220,7 +220,8 @@ func busybox(tb testing.TB, cfg v1.Config) v1.Image {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if img, err = mutate.Config(img, cfg); err != nil {
+	img, err = mutate.Config(img, cfg)
+	if err != nil {
 		tb.Fatal(err)
 	}
 	f, err := img.ConfigFile()
@@ -229,7 +230,8 @@ func busybox(tb testing.TB, cfg v1.Config) v1.Image {
 	}
 	f = f.DeepCopy()
 	f.OS, f.Architecture = "linux", "amd64"
-	if img, err = mutate.ConfigFile(img, f); err != nil {
+	img, err = mutate.ConfigFile(img, f)
+	if err != nil {
 		tb.Fatal(err)
 	}
 	return img

@@ -75,7 +75,8 @@ func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check,
 			return
 		}
 		// The pause may have caused a failure. Only one in a row is excused, or a slow check might never count.
-		if excused = !excused && result.ExitCode != 0 && c.freezes.Load() != freezes; excused {
+		excused = !excused && result.ExitCode != 0 && c.freezes.Load() != freezes
+		if excused {
 			continue
 		}
 		e.applyProbeResult(ctx, c, check, result, time.Since(started))

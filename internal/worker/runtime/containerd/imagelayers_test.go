@@ -41,7 +41,8 @@ func TestImagesAfterPullOfUnpackedLayer(t *testing.T) {
 		"gzip": {tarball.WithCompressionLevel(0)},
 		"zstd": {tarball.WithCompression(compression.ZStd), tarball.WithMediaType(types.OCILayerZStd)},
 	} {
-		if kinds[tag], err = tarball.LayerFromOpener(layers[0].Uncompressed, options...); err != nil {
+		kinds[tag], err = tarball.LayerFromOpener(layers[0].Uncompressed, options...)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -35,7 +35,8 @@ func addFile(t *testing.T, img v1.Image, name, text string) v1.Image {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if img, err = mutate.AppendLayers(img, layer); err != nil {
+	img, err = mutate.AppendLayers(img, layer)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return img

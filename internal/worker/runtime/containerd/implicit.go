@@ -46,7 +46,8 @@ func (e *Engine) RenewVolumes(ctx context.Context, id, predecessor string) error
 			Use: volumes.Use{Container: c.id, Image: s.ImageID, Volume: m.Source, Rootfs: rootfs}, Path: path.Clean(m.Target),
 			Fresh: m.VolumeOptions.Labels[volumespec.ImplicitLabel] == volumespec.ImplicitFresh, NoCopy: m.VolumeOptions.NoCopy,
 		}
-		if r.Predecessor, err = e.anonymousUse(ctx, predecessor, r.Path); err != nil {
+		r.Predecessor, err = e.anonymousUse(ctx, predecessor, r.Path)
+		if err != nil {
 			return err
 		}
 		if err := e.volumes.Renew(ctx, r); err != nil {

@@ -43,7 +43,8 @@ func openInLayer(dir, name string) (fs.File, error) {
 	if info.Mode()&os.ModeCharDevice != 0 { // a whiteout
 		return nil, deleted
 	}
-	if info, err = root.Stat(name); err != nil || !info.Mode().IsRegular() { // opening a pipe waits for a writer
+	info, err = root.Stat(name)
+	if err != nil || !info.Mode().IsRegular() { // opening a pipe waits for a writer
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
 	}
 	return root.Open(name)

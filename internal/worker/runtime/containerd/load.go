@@ -36,7 +36,8 @@ func lostContainer(id string, created time.Time) saved {
 
 // openRecords opens the database of everything that outlives this process.
 func (e *Engine) openRecords() (err error) {
-	if e.db, err = records.Open(e.cfg.Root, e.log, containerRecords(), volumes.Records(), images.Unused(), images.Inventory()); err != nil {
+	e.db, err = records.Open(e.cfg.Root, e.log, containerRecords(), volumes.Records(), images.Unused(), images.Inventory())
+	if err != nil {
 		return err
 	}
 	e.records = e.db.Bucket(containerRecords())

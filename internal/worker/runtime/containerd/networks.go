@@ -117,10 +117,12 @@ func (e *Engine) reconnect(ctx context.Context, c *record, next *saved) error {
 	if was := e.view(c).Name; was != next.Name {
 		req.Former = was
 	}
-	if next.Sandbox, err = e.cfg.Network.Attach(ctx, req); err != nil {
+	next.Sandbox, err = e.cfg.Network.Attach(ctx, req)
+	if err != nil {
 		return err
 	}
-	if err = e.writeNetFiles(next); err == nil {
+	err = e.writeNetFiles(next)
+	if err == nil {
 		err = e.saveNetworks(c, next)
 	}
 	return e.restoreName(ctx, req, err)

@@ -65,7 +65,8 @@ func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Proce
 	}
 	if !first && isRunning(s) && !alive(t) { // it may have been started since the list was made
 		var err error
-		if t, err = e.task(ctx, c.id); err != nil {
+		t, err = e.task(ctx, c.id)
+		if err != nil {
 			return true // not known now
 		}
 	}

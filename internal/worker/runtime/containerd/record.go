@@ -145,7 +145,8 @@ func (e *Engine) find(ref string) (*record, error) {
 func (e *Engine) findLocked(ref string) (*record, error) {
 	id, err := e.index.Resolve(ref)
 	if err != nil {
-		if _, id = e.behindLink(ref); id == "" {
+		_, id = e.behindLink(ref)
+		if id == "" {
 			return nil, err
 		}
 	}

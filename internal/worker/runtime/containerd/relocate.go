@@ -45,7 +45,8 @@ func sharedNamespace(ctx context.Context, cfg Config) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("connect to containerd at %s: %w", cfg.Address, err)
 	}
-	if err = os.MkdirAll(filepath.Dir(file), 0o711); err == nil {
+	err = os.MkdirAll(filepath.Dir(file), 0o711)
+	if err == nil {
 		err = atomicfile.Write(file, []byte(name+"\n"), 0o600)
 	}
 	if err != nil {

@@ -71,7 +71,8 @@ func (r *runtimes) current(ctx context.Context) (*ociRuntime, error) {
 	choice := r.choice
 	choice.ForeignContainerd = choice.ForeignContainerd && before == nil // the shim can give crun its mounts, at a cost
 	found, err := r.choose(context.WithoutCancel(ctx), choice)
-	if r.failure, r.failed = err, time.Now(); err != nil {
+	r.failure, r.failed = err, time.Now()
+	if err != nil {
 		return nil, err
 	}
 	if before != nil {
@@ -118,7 +119,8 @@ func (r *runtimes) find(ctx context.Context, asked string) (*ociRuntime, error) 
 	if !r.other.isInstalled() || r.other.Name != name {
 		choice := r.choice
 		choice.Name, choice.ForeignContainerd = name, false
-		if r.other, err = r.choose(ctx, choice); err != nil {
+		r.other, err = r.choose(ctx, choice)
+		if err != nil {
 			return usual, model.Errorf(model.Precondition, "The container runs with %s: %s is not installed or does not work on this machine",
 				usual.Name, name)
 		}

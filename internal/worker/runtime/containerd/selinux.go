@@ -42,7 +42,8 @@ func (e *Engine) assignLabels(s *saved) error {
 	if err != nil {
 		return err
 	}
-	if s.ProcessLabel, s.MountLabel, err = label.InitLabels(options); err != nil {
+	s.ProcessLabel, s.MountLabel, err = label.InitLabels(options)
+	if err != nil {
 		return model.Wrap(model.Invalid, err, "choose SELinux labels")
 	}
 	if slices.Contains(options, "disable") {
@@ -168,7 +169,8 @@ func (e *Engine) relabelInUse(source, mountLabel string, shared bool) error {
 	if err != nil {
 		return err
 	}
-	if err = safepath.Restrict(pinned); err == nil {
+	err = safepath.Restrict(pinned)
+	if err == nil {
 		err = label.Relabel(pinned, mountLabel, shared)
 	}
 	return errors.Join(err, safepath.Unpin(pinned))

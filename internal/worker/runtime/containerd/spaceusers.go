@@ -66,7 +66,8 @@ func (e *Engine) measureSpace(ctx context.Context, used int64) *spaceUsage {
 	entries, _ := os.ReadDir(filepath.Join(e.cfg.Root, "volumes")) // without them, they count as other files
 	for _, entry := range entries {
 		n := size(filepath.Join("volumes", entry.Name()))
-		if volumes += n; n > largestSize {
+		volumes += n
+		if n > largestSize {
 			largest, largestSize = entry.Name(), n
 		}
 	}
@@ -144,7 +145,8 @@ func describeUsers(users []spaceUser, used int64) *spaceUsage {
 	other := spaceUser{"other files on the file system", used, "delete files outside the data root, or enlarge the disk"}
 	var prunable int64
 	for _, u := range users {
-		if other.bytes -= u.bytes; u.remedy == pruneRemedy {
+		other.bytes -= u.bytes
+		if u.remedy == pruneRemedy {
 			prunable += u.bytes
 		}
 	}

@@ -27,7 +27,8 @@ func (e *Engine) spec(ctx context.Context, oci *ociRuntime, rootfs []rootMount, 
 	if err != nil {
 		return nil, err
 	}
-	if c.Join, err = e.namespacesToJoin(s); err != nil {
+	c.Join, err = e.namespacesToJoin(s)
+	if err != nil {
 		return nil, err
 	}
 	for _, mount := range s.Mounts {

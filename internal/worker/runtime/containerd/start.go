@@ -357,8 +357,10 @@ func (e *Engine) createTask(
 		ID: c.id, Spec: specAny, SandboxID: group, Snapshotter: snapshotter, SnapshotKey: c.id,
 		Runtime: containers.RuntimeInfo{Name: e.shim, Options: runcOptions},
 	}
-	if _, err = e.client.ContainerService().Create(ctx, own); errdefs.IsAlreadyExists(err) { // left by a run whose cleanup failed
-		if err = e.endRun(ctx, c.id); err == nil {
+	_, err = e.client.ContainerService().Create(ctx, own)
+	if errdefs.IsAlreadyExists(err) { // left by a run whose cleanup failed
+		err = e.endRun(ctx, c.id)
+		if err == nil {
 			_, err = e.client.ContainerService().Create(ctx, own)
 		}
 	}
@@ -412,7 +414,8 @@ func (e *Engine) deleteTask(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
 	for {
-		if _, err = e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id}); ignoreNotFound(err) == nil {
+		_, err = e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
+		if ignoreNotFound(err) == nil {
 			return nil
 		}
 		select {

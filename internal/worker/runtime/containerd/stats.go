@@ -176,7 +176,8 @@ func parseNetDev(b []byte) map[string]container.NetworkStats {
 	for scan.Scan() {
 		name, rest, ok := strings.Cut(scan.Text(), ":")
 		f := strings.Fields(rest)
-		if name = strings.TrimSpace(name); !ok || len(f) < 12 || name == "lo" {
+		name = strings.TrimSpace(name)
+		if !ok || len(f) < 12 || name == "lo" {
 			continue
 		}
 		n := func(i int) uint64 {

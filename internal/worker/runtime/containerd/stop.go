@@ -220,7 +220,8 @@ func (e *Engine) Kill(ctx context.Context, ref, signal string) error {
 	s := e.view(c)
 	var exited <-chan struct{}
 	if docker.Stops(sig, s.Config.StopSignal) {
-		if exited, err = e.keepStopped(ctx, c); exited == nil && !errors.Is(err, runtime.ErrNotModified) {
+		exited, err = e.keepStopped(ctx, c)
+		if exited == nil && !errors.Is(err, runtime.ErrNotModified) {
 			return err // it was waiting for its restart
 		}
 	}

@@ -159,7 +159,8 @@ func joinUserNS(m userns.Mapping, spec *specs.Spec) (ns *os.File, err error) {
 		spec.Linux.Namespaces = append(all, specs.LinuxNamespace{Type: specs.UserNamespace})
 		return userns.New(m)
 	}
-	if ns, err = userns.Owner(m, network.Path); err != nil {
+	ns, err = userns.Owner(m, network.Path)
+	if err != nil {
 		return nil, err
 	}
 	spec.Linux.Namespaces = append(all, specs.LinuxNamespace{
@@ -196,7 +197,8 @@ func stageMount(stage *userns.Stage, s *saved, m *specs.Mount) (err error) {
 		m.Source, err = stage.Map(m.Source)
 	case asked.Cluster != "":
 		source := m.Source
-		if m.Source, err = stage.Map(source); errors.Is(err, userns.ErrNoIDMap) { // a file server may map the owners itself
+		m.Source, err = stage.Map(source)
+		if errors.Is(err, userns.ErrNoIDMap) { // a file server may map the owners itself
 			m.Source, err = stage.Expose(source, true)
 		}
 	case m.Type == "bind" && !has("shared", "rshared", "slave", "rslave"): // the stage would cut propagation

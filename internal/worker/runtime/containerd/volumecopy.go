@@ -20,7 +20,8 @@ func (e *Engine) withVolume(ctx context.Context, name string, f func(*archive.FS
 // StatInVolume implements runtime.VolumeArchives.
 func (e *Engine) StatInVolume(ctx context.Context, volume, path string) (st *container.PathStat, err error) {
 	err = e.withVolume(ctx, volume, func(files *archive.FS) error {
-		if st, err = files.Stat(path); model.KindOf(err) == model.NotFound {
+		st, err = files.Stat(path)
+		if model.KindOf(err) == model.NotFound {
 			return nil
 		}
 		return err

@@ -107,7 +107,8 @@ func (c *change) add(name, rest string) error {
 	words := list(rest)
 	if words == nil {
 		var err error
-		if words, err = c.words(rest); err != nil {
+		words, err = c.words(rest)
+		if err != nil {
 			return err
 		}
 	}
@@ -182,7 +183,8 @@ func (c *change) healthcheck(rest string) error {
 	case command == "":
 		return model.Errorf(model.Invalid, "Missing command after HEALTHCHECK CMD")
 	default:
-		if h.Test = list(command); h.Test == nil {
+		h.Test = list(command)
+		if h.Test == nil {
 			h.Test = []string{"CMD-SHELL", command}
 		} else {
 			h.Test = append([]string{"CMD"}, h.Test...)

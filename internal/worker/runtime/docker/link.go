@@ -21,7 +21,8 @@ func ParseLink(text string) (name, alias string, err error) {
 	if !named {
 		alias = name
 	}
-	if alias = path.Base(alias); name == "" || alias == "." || alias == "/" || strings.Contains(alias, ":") {
+	alias = path.Base(alias)
+	if name == "" || alias == "." || alias == "/" || strings.Contains(alias, ":") {
 		return "", "", model.Errorf(model.Invalid, "invalid format for links: %q: want CONTAINER or CONTAINER:ALIAS", text)
 	}
 	// The alias becomes a word of /etc/hosts.

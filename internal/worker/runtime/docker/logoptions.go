@@ -112,15 +112,18 @@ func (f *logFiles) read(key, value string) (known bool, err error) {
 	}
 	switch name {
 	case "max-size":
-		if f.MaxSize, err = parseSize(value); err != nil {
+		f.MaxSize, err = parseSize(value)
+		if err != nil {
 			return true, model.Errorf(model.Invalid, "invalid value for %s: %s", key, value)
 		}
 	case "max-file":
-		if f.MaxFiles, err = strconv.Atoi(value); err != nil || f.MaxFiles < 1 {
+		f.MaxFiles, err = strconv.Atoi(value)
+		if err != nil || f.MaxFiles < 1 {
 			return true, model.Errorf(model.Invalid, "%s cannot be less than 1", key)
 		}
 	case "compress":
-		if f.Compress, err = strconv.ParseBool(value); err != nil {
+		f.Compress, err = strconv.ParseBool(value)
+		if err != nil {
 			return true, model.Errorf(model.Invalid, "invalid value for %s: %s", key, value)
 		}
 	default:

@@ -26,7 +26,8 @@ func (e *Engine) SetFault(f Fault) {
 	if e.fault == DiskStalled {
 		close(e.thawed)
 	}
-	if e.fault = f; f == DiskStalled {
+	e.fault = f
+	if f == DiskStalled {
 		e.thawed = make(chan struct{})
 	}
 }

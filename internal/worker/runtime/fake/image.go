@@ -404,7 +404,8 @@ func (e *Engine) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]
 	e.mu.Unlock()
 	if needed != nil {
 		var err error
-		if digests, err = needed(ctx, digests); err != nil {
+		digests, err = needed(ctx, digests)
+		if err != nil {
 			return nil, 0, err
 		}
 	} else {

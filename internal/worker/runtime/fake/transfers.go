@@ -112,7 +112,8 @@ func serve(conn *volumecall.Conn, kind skepv1.TreeMessage_Type, answer func(*ske
 		m := new(skepv1.TreeMessage)
 		err := conn.Receive(m)
 		if err == nil && m.GetType() == kind {
-			if err = answer(m); err == nil {
+			err = answer(m)
+			if err == nil {
 				err = conn.Send(m)
 			}
 		}
@@ -215,7 +216,8 @@ func (e *Engine) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) err
 		if old := e.hidden[hidden+"/old"]; old != nil {
 			e.volumes[name] = old
 		}
-		if v = e.volumes[name]; v != nil && v.lock == t.GetId() {
+		v = e.volumes[name]
+		if v != nil && v.lock == t.GetId() {
 			v.lock = ""
 		}
 		delete(e.hidden, hidden+"/old")

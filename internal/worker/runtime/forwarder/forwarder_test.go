@@ -53,7 +53,8 @@ func newMachine(t *testing.T, driver string, options map[string]string) *machine
 		},
 	}
 	var err error
-	if m.writer, err = jsonlog.Open(jsonlog.Config{Path: m.Path}); err != nil {
+	m.writer, err = jsonlog.Open(jsonlog.Config{Path: m.Path})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { m.stop(); m.work.Wait() })

@@ -20,7 +20,8 @@ type journald struct {
 func newJournald(socket string, o Origin, tag string, extra map[string]string) *journald {
 	all := map[string]string{}
 	for key, value := range extra {
-		if key = journalField(key); key != "" {
+		key = journalField(key)
+		if key != "" {
 			all[key] = value
 		}
 	}

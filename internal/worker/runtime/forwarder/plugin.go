@@ -89,7 +89,8 @@ func (p *logPlugin) write(ctx context.Context, data []byte) (int, error) {
 
 // start opens a stream with its first record.
 func (p *logPlugin) start(ctx context.Context, first []byte) (err error) {
-	if p.plugin, err = p.plugins.Lookup(ctx, p.log.Driver, plugin.LogDriver); err != nil {
+	p.plugin, err = p.plugins.Lookup(ctx, p.log.Driver, plugin.LogDriver)
+	if err != nil {
 		return err
 	}
 	dir := pluginFIFOs
@@ -97,7 +98,8 @@ func (p *logPlugin) start(ctx context.Context, first []byte) (err error) {
 		dir = filepath.Dir(p.log.Path)
 	}
 	p.file = filepath.Join(dir, p.log.Origin.ID)
-	if p.path, err = p.plugin.HostPath(p.file); err != nil {
+	p.path, err = p.plugin.HostPath(p.file)
+	if err != nil {
 		return err
 	}
 	if _, err := os.Lstat(p.path); err == nil { // left by a daemon that was killed
@@ -118,7 +120,8 @@ func (p *logPlugin) start(ctx context.Context, first []byte) (err error) {
 		return err
 	}
 	defer standIn.Close() //nolint:errcheck // never read
-	if p.fifo, err = os.OpenFile(p.path, os.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0); err != nil {
+	p.fifo, err = os.OpenFile(p.path, os.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
+	if err != nil {
 		return err
 	}
 	if err := p.plugin.Call(ctx, pluginTimeout, "LogDriver.StartLogging", logRequest{p.file, p.info()}, nil); err != nil {

@@ -88,7 +88,8 @@ func (s *Sender) deliver(ctx context.Context, m message) error {
 
 func (s *Sender) try(ctx context.Context, m message) (err error) {
 	if s.target == nil {
-		if s.target, err = s.open(); err != nil {
+		s.target, err = s.open()
+		if err != nil {
 			s.target = nil // not an interface with a nil pointer
 			return err
 		}

@@ -27,11 +27,13 @@ func newSyslog(options map[string]string, tag string, local []string) (*syslog, 
 		return nil, err
 	}
 	s := &syslog{stream: &stream{address: to}, format: options["syslog-format"], tag: tag, host: hostname()}
-	if s.facility, err = facility(options["syslog-facility"]); err != nil {
+	s.facility, err = facility(options["syslog-facility"])
+	if err != nil {
 		return nil, err
 	}
 	if to.tls {
-		if s.config, err = tlsConfig(options); err != nil {
+		s.config, err = tlsConfig(options)
+		if err != nil {
 			return nil, err
 		}
 	}

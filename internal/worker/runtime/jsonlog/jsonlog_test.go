@@ -298,7 +298,8 @@ func TestCrashInRotation(t *testing.T) {
 	if d := cmp.Diff(want, lines(t, path, jsonlog.Options{Tail: -1})); d != "" {
 		t.Error(d)
 	}
-	if w, err = jsonlog.Open(jsonlog.Config{Path: path, MaxSize: 210, MaxFiles: 4}); err != nil {
+	w, err = jsonlog.Open(jsonlog.Config{Path: path, MaxSize: 210, MaxFiles: 4})
+	if err != nil {
 		t.Fatal(err)
 	}
 	write(t, w, 8, 9)

@@ -43,7 +43,8 @@ func parseOwn(line []byte) (e Entry, ok bool) {
 	if !ok {
 		return e, false
 	}
-	if rest, ok = bytes.CutSuffix(rest, []byte("\"}\n")); !ok {
+	rest, ok = bytes.CutSuffix(rest, []byte("\"}\n"))
+	if !ok {
 		return e, false
 	}
 	stamp := bytes.LastIndexByte(rest, '"') + 1
@@ -69,7 +70,8 @@ func unquote(text []byte) ([]byte, bool) {
 		}
 		if c == '\\' {
 			var size int
-			if c, size = unescape(text[i+1:]); size == 0 {
+			c, size = unescape(text[i+1:])
+			if size == 0 {
 				return nil, false
 			}
 			i += size

@@ -107,12 +107,14 @@ func (r *reader) read() error {
 	defer func() { closeAll(files) }()
 	files, offset := r.resume(files)
 	skip := 0
-	if r.left = -1; r.opts.Tail >= 0 {
+	r.left = -1
+	if r.opts.Tail >= 0 {
 		count, err := countLines(files)
 		if err != nil {
 			return err
 		}
-		if skip = max(0, count-r.opts.Tail); r.opts.Follow == nil {
+		skip = max(0, count-r.opts.Tail)
+		if r.opts.Follow == nil {
 			r.left = count - skip
 		}
 	}
@@ -188,7 +190,8 @@ func (r *reader) openOnce() (files []part, seen []os.FileInfo, settled bool, err
 		}
 		if err == nil {
 			var info os.FileInfo
-			if info, err = f.Stat(); err == nil && slices.ContainsFunc(seen, func(s os.FileInfo) bool { return os.SameFile(s, info) }) {
+			info, err = f.Stat()
+			if err == nil && slices.ContainsFunc(seen, func(s os.FileInfo) bool { return os.SameFile(s, info) }) {
 				settled = false
 				_ = f.Close() // only read from
 				continue
@@ -371,7 +374,8 @@ func (r *reader) follow(t *tailFile, opened func(part)) error {
 					return err
 				}
 			}
-			if t, err = newTail(next); err != nil {
+			t, err = newTail(next)
+			if err != nil {
 				return err
 			}
 			wait = poll

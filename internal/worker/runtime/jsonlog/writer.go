@@ -183,7 +183,8 @@ func (w *Writer) shift(i int) error {
 	case err == nil: // the replaced file may have been compressed
 		err = os.Remove(to + ".gz")
 	case errors.Is(err, fs.ErrNotExist) && i > 1:
-		if err = os.Rename(from+".gz", to+".gz"); err == nil {
+		err = os.Rename(from+".gz", to+".gz")
+		if err == nil {
 			err = os.Remove(to)
 		}
 	}

@@ -41,7 +41,8 @@ func TestHandOver(t *testing.T) {
 		t.Errorf("options are %v, want %v", passed, kept)
 	}
 	got := new(specs.Spec)
-	if data, err = os.ReadFile(filepath.Join(bundle, "config.json")); err == nil {
+	data, err = os.ReadFile(filepath.Join(bundle, "config.json"))
+	if err == nil {
 		err = json.Unmarshal(data, got)
 	}
 	if diff := cmp.Diff(spec, got); diff != "" {

@@ -42,7 +42,8 @@ func (s *sealed) use(cmd *exec.Cmd) {
 	if !removed && (!ok || !os.SameFile(p.is, is) || p.is.Size() != is.Size() || !p.is.ModTime().Equal(is.ModTime())) {
 		// The copy of a file that was replaced stays open: a command may be about to run it.
 		p = sealedProgram{is: is}
-		if p.copy, err = sealProgram(cmd.Path); err != nil {
+		p.copy, err = sealProgram(cmd.Path)
+		if err != nil {
 			p.copy = nil
 			p.file, _ = os.Open(cmd.Path) // starting the command will report the error
 		}

@@ -80,19 +80,23 @@ func ParseSpec(uri string) (Spec, bool, error) {
 		Stdin: q.Get("stdin") == "1", StdinOnce: q.Get("once") == "1", Compress: q.Get("compress") == "1",
 	}
 	if text := q.Get("buffer"); text != "" {
-		if s.Buffer, err = strconv.ParseInt(text, 10, 64); err != nil {
+		s.Buffer, err = strconv.ParseInt(text, 10, 64)
+		if err != nil {
 			return Spec{}, true, fmt.Errorf("read log buffer: %w", err)
 		}
 	}
 	if key := q.Get("key"); key != "" {
-		if s.Key, err = base64.RawURLEncoding.DecodeString(key); err != nil {
+		s.Key, err = base64.RawURLEncoding.DecodeString(key)
+		if err != nil {
 			return Spec{}, true, errors.New("read key of the specification: it is not base64")
 		}
 	}
-	if s.MaxSize, err = strconv.ParseInt(q.Get("size"), 10, 64); err != nil {
+	s.MaxSize, err = strconv.ParseInt(q.Get("size"), 10, 64)
+	if err != nil {
 		return Spec{}, true, fmt.Errorf("read log size: %w", err)
 	}
-	if s.MaxFiles, err = strconv.Atoi(q.Get("files")); err != nil {
+	s.MaxFiles, err = strconv.Atoi(q.Get("files"))
+	if err != nil {
 		return Spec{}, true, fmt.Errorf("read log files: %w", err)
 	}
 	attrs, err := url.ParseQuery(q.Get("attrs"))

@@ -53,7 +53,8 @@ func TestStartWithoutProgram(t *testing.T) {
 			var first int
 			if test.waits {
 				var err error
-				if first, err = unix.Open(fifo, unix.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
+				first, err = unix.Open(fifo, unix.O_RDONLY|unix.O_NONBLOCK, 0)
+				if err != nil {
 					t.Fatal(err)
 				}
 				defer unix.Close(first)

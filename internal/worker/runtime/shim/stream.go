@@ -38,10 +38,11 @@ type stream struct {
 func newStream(spec Spec, bundle string, terminal bool, endInput func()) (s *stream, stdin, stdout, stderr string, err error) {
 	s = &stream{spec: spec, bundle: bundle, endInput: endInput, clients: map[*client]struct{}{}}
 	if spec.LogPath != "" {
-		if s.log, err = jsonlog.Open(jsonlog.Config{
+		s.log, err = jsonlog.Open(jsonlog.Config{
 			Path: spec.LogPath, MaxSize: spec.MaxSize, MaxFiles: spec.MaxFiles, Compress: spec.Compress, Buffer: spec.Buffer, Attrs: spec.LogAttrs,
 			OnError: func(err error) { log.L.WithError(err).WithField("path", spec.LogPath).Error("write container log") },
-		}); err != nil {
+		})
+		if err != nil {
 			return nil, "", "", "", err
 		}
 	}
@@ -56,7 +57,8 @@ func newStream(spec Spec, bundle string, terminal bool, endInput func()) (s *str
 		return f, path, nil
 	}
 	var out, errs io.ReadCloser
-	if out, stdout, err = open("skep-stdout", syscall.O_RDONLY); err == nil && !terminal {
+	out, stdout, err = open("skep-stdout", syscall.O_RDONLY)
+	if err == nil && !terminal {
 		errs, stderr, err = open("skep-stderr", syscall.O_RDONLY)
 	}
 	if err == nil && spec.Stdin {

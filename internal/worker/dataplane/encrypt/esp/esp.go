@@ -149,7 +149,8 @@ func own(p encrypt.Plan) []string {
 func (m *Method) within(p encrypt.Plan, f func(x *xfrm.Handle, local netip.Addr) error) error {
 	local, err := netip.ParseAddr(p.Node().GetDataAddr())
 	if err != nil {
-		if local = m.memory.Local; !local.IsValid() {
+		local = m.memory.Local
+		if !local.IsValid() {
 			return nil // there was never anything to encrypt
 		}
 	}
@@ -244,7 +245,8 @@ func (m *Method) sync(
 	var applied []netplan.ESPOp
 	for _, op := range ops {
 		done, err := m.do(x, op, r)
-		if errs = append(errs, err); done {
+		errs = append(errs, err)
+		if done {
 			applied = append(applied, op)
 		}
 	}
@@ -257,7 +259,8 @@ func (m *Method) sync(
 		have.Do(op)
 	}
 	m.known = nil
-	if err = errors.Join(append(errs, m.save())...); err == nil {
+	err = errors.Join(append(errs, m.save())...)
+	if err == nil {
 		m.known = know(local, have.ESP, want)
 	}
 	return held, err

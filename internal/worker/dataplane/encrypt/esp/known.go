@@ -149,13 +149,15 @@ func (m *Method) syncNodes(x *xfrm.Handle, nodes []string, wants map[string]netp
 		}
 		for _, op := range ops {
 			done, err := m.do(x, op, r)
-			if errs = append(errs, err); done {
+			errs = append(errs, err)
+			if done {
 				m.known.recordOperation(id, op)
 			}
 		}
 	}
 	errs = append(errs, m.save())
-	if err = errors.Join(errs...); err != nil {
+	err = errors.Join(errs...)
+	if err != nil {
 		m.known = nil // the cache no longer matches the kernel
 	}
 	return held, err

@@ -54,7 +54,8 @@ func TestIncrementalMatchesFullSync(t *testing.T) {
 				continue
 			}
 			p := strangers(key.GetNetworkId(), r.IntN(8), 8, uint32(3+r.IntN(3)))[0]
-			if p.Key = key; r.IntN(8) == 0 {
+			p.Key = key
+			if r.IntN(8) == 0 {
 				p.EspKeys = nil
 			}
 			u.Peers = append(u.Peers, p)

@@ -110,11 +110,13 @@ func (m *Method) recover() error {
 func (m *memory) begin(boot string) (err error) {
 	if m.Boot != boot || m.Epoch == "" {
 		*m = memory{Boot: boot, Local: m.Local}
-		if m.Epoch, err = newEpoch(); err != nil {
+		m.Epoch, err = newEpoch()
+		if err != nil {
 			return err
 		}
 	}
-	if m.needsRewrite = true; m.Seen == nil {
+	m.needsRewrite = true
+	if m.Seen == nil {
 		m.Seen = map[string]seen{}
 	}
 	return nil
@@ -146,7 +148,8 @@ func decodeMemory(data []byte) (m memory) {
 	first := true
 	for line := range bytes.Lines(data) {
 		if first {
-			if first = false; json.Unmarshal(line, &m) != nil {
+			first = false
+			if json.Unmarshal(line, &m) != nil {
 				return memory{}
 			}
 			continue
@@ -248,7 +251,8 @@ func (m *memory) counters(sa netplan.SA) (xfrm.Counters, bool) {
 	case s.Gone:
 		c := s.Counters
 		if c.OSeq != 0 || c.OSeqHi != 0 {
-			if c.OSeq += sequenceMargin; c.OSeq < sequenceMargin {
+			c.OSeq += sequenceMargin
+			if c.OSeq < sequenceMargin {
 				c.OSeqHi++
 			}
 		}
@@ -301,11 +305,13 @@ func (m *Method) save() error {
 func (m *memory) write(path string) (err error) {
 	switch {
 	case m.needsRewrite || m.appended > len(m.Seen)+256:
-		if err = m.rewrite(path); err == nil {
+		err = m.rewrite(path)
+		if err == nil {
 			m.needsRewrite, m.appended = false, 0
 		}
 	case len(m.changed) > 0:
-		if err = m.append(path); err == nil {
+		err = m.append(path)
+		if err == nil {
 			m.appended += len(m.changed)
 		}
 	}

@@ -97,7 +97,8 @@ func TestFormerKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if *m = decodeMemory(data); len(m.Seen) != 1 {
+	*m = decodeMemory(data)
+	if len(m.Seen) != 1 {
 		t.Fatalf("read %+v", m)
 	}
 	use(5)

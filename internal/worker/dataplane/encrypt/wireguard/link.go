@@ -43,10 +43,12 @@ func (m *Method) ensureLink(w *network, mtu int, r *kernel.Report) (netlink.Link
 		if !r.Add(kernel.KindLink, "network %s: its WireGuard device is missing", w.name) {
 			return nil, nil //nolint:nilnil // repairs are disabled
 		}
-		if p, err = m.start(w, p, mtu); err != nil {
+		p, err = m.start(w, p, mtu)
+		if err != nil {
 			return nil, err
 		}
-		if link, err = w.Handle.LinkByName(device.Link); err != nil {
+		link, err = w.Handle.LinkByName(device.Link)
+		if err != nil {
 			return nil, fmt.Errorf("find WireGuard device of network %s: %w", w.name, err)
 		}
 	}
@@ -55,7 +57,8 @@ func (m *Method) ensureLink(w *network, mtu int, r *kernel.Report) (netlink.Link
 	} else {
 		w.device = p
 		if w.unwatch == nil {
-			if w.unwatch, err = p.Watch(m.node.Look); err != nil {
+			w.unwatch, err = p.Watch(m.node.Look)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -160,7 +160,8 @@ func (m *Method) Transport(_ *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encry
 		t.Apart, t.Device = false, "wx" // the unencrypted device is still there when this one is created
 	}
 	if w := m.networks[n.GetId()]; w != nil {
-		if t.Switch, t.Blocked = w.Switch, w.blocked; w.link != nil {
+		t.Switch, t.Blocked = w.Switch, w.blocked
+		if w.link != nil {
 			t.Link = w.link.Attrs().Index
 		}
 		if w.Routed {
@@ -185,7 +186,8 @@ func (m *Method) Ensure(p encrypt.Plan, networks []*skepv1.OverlayNetwork, r *ke
 	for _, n := range networks {
 		r.At(n.GetId())
 		encrypted, err := m.ensure(p, n, r)
-		if errs = append(errs, err); encrypted {
+		errs = append(errs, err)
+		if encrypted {
 			ready = append(ready, n)
 		}
 	}
@@ -210,7 +212,8 @@ func (m *Method) ensure(p encrypt.Plan, n *skepv1.OverlayNetwork, r *kernel.Repo
 	if t.Tunnel {
 		mtu = max(mtu+vxlanExtra6, encrypt.MinMTU6)
 	}
-	if w.link, err = m.ensureLink(w, mtu, r); err != nil || w.link == nil {
+	w.link, err = m.ensureLink(w, mtu, r)
+	if err != nil || w.link == nil {
 		return false, err
 	}
 	_, err = m.ensurePeers(w, p, n, true, r)

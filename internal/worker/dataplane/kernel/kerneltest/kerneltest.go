@@ -88,7 +88,8 @@ func (n *Namespace) Run(script string) string {
 	n.t.Helper()
 	var out []byte
 	n.Do(func() (err error) {
-		if out, err = exec.Command("sh", "-ec", script).CombinedOutput(); err != nil { //nolint:noctx // bounded by the test's timeout
+		out, err = exec.Command("sh", "-ec", script).CombinedOutput() //nolint:noctx // bounded by the test's timeout
+		if err != nil {
 			return fmt.Errorf("%s: %w\n%s", script, err, out)
 		}
 		return nil
@@ -160,7 +161,8 @@ func (n *Namespace) Dial(network, address string) net.Conn {
 
 func (n *Namespace) dial(network, address string, timeout time.Duration) (c net.Conn, err error) {
 	err = kernel.Within(n.NS, func() error {
-		if c, err = net.DialTimeout(network, address, timeout); err != nil { //nolint:noctx // bounded by timeout
+		c, err = net.DialTimeout(network, address, timeout) //nolint:noctx // bounded by timeout
+		if err != nil {
 			return err
 		}
 		return c.SetDeadline(time.Now().Add(timeout))

@@ -30,7 +30,8 @@ func Decompress(r io.Reader) (io.ReadCloser, error) {
 		out = io.NopCloser(bzip2.NewReader(buffered))
 	case bytes.HasPrefix(head, []byte{0xfd, '7', 'z', 'X', 'Z', 0}):
 		var plain *xz.Reader
-		if plain, err = xz.NewReader(buffered); err == nil {
+		plain, err = xz.NewReader(buffered)
+		if err == nil {
 			out = io.NopCloser(plain)
 		}
 	case compression.DetectCompression(head) == compression.Gzip: // faster than the standard library's, which containerd uses

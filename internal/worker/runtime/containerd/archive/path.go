@@ -57,7 +57,8 @@ func stat(name string, f *os.File) (*container.PathStat, error) {
 	}
 	st := &container.PathStat{Name: path.Base(name), Size: info.Size(), Mode: info.Mode(), Mtime: info.ModTime()}
 	if info.Mode()&fs.ModeSymlink != 0 {
-		if st.LinkTarget, err = (&safepath.Entry{FD: int(f.Fd()), Path: name}).Readlink(); err != nil {
+		st.LinkTarget, err = (&safepath.Entry{FD: int(f.Fd()), Path: name}).Readlink()
+		if err != nil {
 			return nil, err
 		}
 		if !path.IsAbs(st.LinkTarget) {

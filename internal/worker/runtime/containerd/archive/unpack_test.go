@@ -94,7 +94,8 @@ func tooMuch(archive []byte) bool {
 		if err != nil {
 			return false
 		}
-		if total += h.Size; h.Size > 1<<20 || total > 1<<20 {
+		total += h.Size
+		if h.Size > 1<<20 || total > 1<<20 {
 			return true
 		}
 	}

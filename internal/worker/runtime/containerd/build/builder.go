@@ -90,7 +90,8 @@ func (b *Builder) use(ctx context.Context) (_ *process, done func(), err error) 
 		<-p.ended
 	}
 	if b.process == nil || b.process.hasEnded() {
-		if b.process, err = start(ctx, &b.cfg, oci); err != nil {
+		b.process, err = start(ctx, &b.cfg, oci)
+		if err != nil {
 			return nil, nil, err
 		}
 		b.cache = nil
@@ -105,7 +106,8 @@ func (b *Builder) use(ctx context.Context) (_ *process, done func(), err error) 
 func (b *Builder) leave() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users--; b.users == 0 && !b.closed {
+	b.users--
+	if b.users == 0 && !b.closed {
 		b.idle = time.AfterFunc(idleTime, b.rest)
 	}
 }

@@ -40,7 +40,8 @@ func (b *Builder) serveReduced(w http.ResponseWriter, r *http.Request, key strin
 	case err != nil:
 		return model.Wrap(model.Invalid, err, "read the build context")
 	}
-	if err = buffered.Flush(); err == nil {
+	err = buffered.Flush()
+	if err == nil {
 		_, err = whole.Seek(0, io.SeekStart)
 	}
 	if err != nil {

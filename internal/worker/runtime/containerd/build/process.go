@@ -68,11 +68,13 @@ func start(ctx context.Context, cfg *Config, oci supervise.Runtime) (_ *process,
 		Containerd: cfg.Containerd, Namespace: cfg.Namespace, Snapshotter: cfg.Snapshotter, Runtime: oci.Path, CgroupParent: cfg.CgroupParent,
 		Debug: cfg.Log.Enabled(ctx, slog.LevelDebug),
 	}
-	if s.AppArmor, err = cfg.AppArmor(); err != nil {
+	s.AppArmor, err = cfg.AppArmor()
+	if err != nil {
 		return nil, err
 	}
 	a := &callbacks{cfg: cfg}
-	if s.HostGateway, err = a.gateway(ctx); err != nil {
+	s.HostGateway, err = a.gateway(ctx)
+	if err != nil {
 		return nil, err
 	}
 	asked, err := listen(ctx, s.Daemon)

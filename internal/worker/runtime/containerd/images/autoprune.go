@@ -61,7 +61,8 @@ func (s *Store) AutoPrune(ctx context.Context, needsSpace func() bool) error {
 			break
 		}
 		removed, err := s.removeIfUnchanged(ctx, n)
-		if errs = append(errs, err); removed {
+		errs = append(errs, err)
+		if removed {
 			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that nothing needs, because space is low",
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(slices.Concat(n.tags, n.digests), ", ")))
 		}

@@ -34,7 +34,8 @@ func TestAutoPrune(t *testing.T) {
 			t.Fatal(err)
 		}
 		pull(repository)
-		if repositories[id] = repository; repository == "used" {
+		repositories[id] = repository
+		if repository == "used" {
 			n.users[id] = []User{{ID: id}}
 		}
 	}

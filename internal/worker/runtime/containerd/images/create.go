@@ -87,7 +87,8 @@ func (s *Store) assemble(ctx context.Context, m Made, layer ocispec.Descriptor, 
 		manifest.Layers = slices.Clone(m.Base.manifest.Layers)
 	}
 	manifest.Layers = append(manifest.Layers, layer)
-	if manifest.Config, err = s.writeJSON(ctx, ocispec.MediaTypeImageConfig, cfg); err != nil {
+	manifest.Config, err = s.writeJSON(ctx, ocispec.MediaTypeImageConfig, cfg)
+	if err != nil {
 		return "", err
 	}
 	target, err := s.writeJSON(ctx, ocispec.MediaTypeImageManifest, manifest)

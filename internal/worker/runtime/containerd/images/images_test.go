@@ -137,7 +137,8 @@ func newImage(t *testing.T) (v1.Image, string) {
 	}
 	f = f.DeepCopy()
 	f.OS, f.Architecture = "linux", "amd64"
-	if img, err = mutate.ConfigFile(img, f); err != nil {
+	img, err = mutate.ConfigFile(img, f)
+	if err != nil {
 		t.Fatal(err)
 	}
 	id, err := img.ConfigName()
@@ -536,7 +537,8 @@ func TestPlatforms(t *testing.T) {
 		}
 		f = f.DeepCopy()
 		f.Architecture = arch
-		if images[arch], err = mutate.ConfigFile(img, f); err != nil {
+		images[arch], err = mutate.ConfigFile(img, f)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -67,7 +67,8 @@ func (s *Store) Import(ctx context.Context, r io.Reader, m Made) (id string, err
 	if err != nil && !errdefs.IsAlreadyExists(err) {
 		return "", fmt.Errorf("write layer: %w", err)
 	}
-	if id, err = s.assemble(ctx, m, layer, diff); err != nil {
+	id, err = s.assemble(ctx, m, layer, diff)
+	if err != nil {
 		return "", err
 	}
 	if i, err := s.Resolve(ctx, id); err == nil { // else it is for another platform
@@ -82,7 +83,8 @@ func (s *Store) receiveLayer(ctx context.Context, r io.Reader, blob io.Writer) (
 	in := bufio.NewReader(r)
 	head, _ := in.Peek(10) // the next read meets the error again
 	zipped := compression.DetectCompression(head) == compression.Gzip
-	if r = in; zipped { // it is stored as it is
+	r = in
+	if zipped { // it is stored as it is
 		r = io.TeeReader(in, blob)
 	}
 	plain, err := files.Decompress(r)

@@ -61,7 +61,8 @@ func newSavedImage(t *testing.T, name string, listed ...string) *savedImage {
 		manifest := add(ocispec.MediaTypeImageManifest, encode(ocispec.Manifest{
 			Versioned: version, MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{layer},
 		}))
-		if manifest.Platform = &platform; platform.OS == "unknown" {
+		manifest.Platform = &platform
+		if platform.OS == "unknown" {
 			manifest.Annotations = map[string]string{attestedAnnotation: index.Manifests[0].Digest.String()}
 		}
 		index.Manifests, s.blobs[text] = append(index.Manifests, manifest), []ocispec.Descriptor{manifest, config, layer}

@@ -121,7 +121,8 @@ func (s *Store) pull(
 	}
 	pulled := img.Target()
 	if platform != "" {
-		if pulled, err = s.forPlatform(ctx, pulled, matcher); err != nil {
+		pulled, err = s.forPlatform(ctx, pulled, matcher)
+		if err != nil {
 			return fmt.Errorf("pull %s: %w", ref, err)
 		}
 		if err := s.setName(ctx, named.String(), pulled); err != nil {

@@ -86,12 +86,14 @@ func (s *Store) push(
 			return err
 		}
 		matcher = platforms.OnlyStrict(p)
-		if target, err = s.only(ctx, target, matcher); errdefs.IsNotFound(err) {
+		target, err = s.only(ctx, target, matcher)
+		if errdefs.IsNotFound(err) {
 			return model.Errorf(model.NotFound, "image with reference %s was found but does not provide the specified platform (%s)",
 				ref, platforms.Format(p))
 		}
 	} else {
-		if target, err = s.pushable(ctx, target); images.IsIndexType(target.MediaType) {
+		target, err = s.pushable(ctx, target)
+		if images.IsIndexType(target.MediaType) {
 			matcher = platforms.All // include build attestations, which have no platform
 		}
 	}

@@ -191,7 +191,8 @@ func layerHolders(all map[string]*namedImage) map[digest.Digest]int {
 // releaseLayers subtracts an image from holders, and returns the size of the layers that no other image has.
 func (s *Store) releaseLayers(ctx context.Context, holders map[digest.Digest]int, n *namedImage) (size uint64) {
 	for _, layer := range n.layers() {
-		if holders[layer]--; holders[layer] > 0 {
+		holders[layer]--
+		if holders[layer] > 0 {
 			continue
 		}
 		if usage, err := s.cfg.Client.SnapshotService(s.cfg.Snapshotter).Usage(ctx, layer.String()); err == nil { // else not unpacked

@@ -62,7 +62,8 @@ func (s *Store) repairOldLayers(ctx context.Context, i *Image, began time.Time, 
 			continue
 		}
 		if dirs == nil {
-			if dirs, err = s.layerDirs(ctx, i); err != nil {
+			dirs, err = s.layerDirs(ctx, i)
+			if err != nil {
 				return err
 			}
 		}
@@ -128,7 +129,8 @@ func (s *Store) repairLayer(ctx context.Context, i *Image, n int, dir string, in
 		if err := s.restoreLayer(ctx, i, n, dir, info.Parent); err != nil {
 			return fmt.Errorf("%w: %w", errNotRepaired, err)
 		}
-		if state, err = readTreeState(ctx, dir); err != nil {
+		state, err = readTreeState(ctx, dir)
+		if err != nil {
 			return err
 		}
 		info.Labels = map[string]string{comparedLabel: state.String()}

@@ -266,7 +266,8 @@ func (n *neighbour) Resolve(ctx context.Context, _ string) (string, ocispec.Desc
 	if err != nil {
 		return "", d, err
 	}
-	if d.Digest = n.image; d.Size < 0 || d.Size > maxMetadata {
+	d.Digest = n.image
+	if d.Size < 0 || d.Size > maxMetadata {
 		err = model.Errorf(model.Invalid, "%s has %d bytes, which is not a valid size for image metadata", n.image, d.Size)
 	}
 	return n.ref, d, errors.Join(err, r.Close())

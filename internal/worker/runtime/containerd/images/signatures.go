@@ -74,7 +74,8 @@ func (s *signatureSearch) note(err error) {
 // get returns a small file of the repository, or nil. Its content counts only with a valid signature, so its digest is
 // not compared.
 func (s *signatureSearch) get(ctx context.Context, path, accept string) []byte {
-	if s.requests++; s.requests > maxSignatureRequests || len(s.found) >= signatures.MostSignatures {
+	s.requests++
+	if s.requests > maxSignatureRequests || len(s.found) >= signatures.MostSignatures {
 		return nil
 	}
 	data, err := s.in.Get(ctx, path, accept, maxSignatureFile)

@@ -197,7 +197,8 @@ func (s *Store) Save(ctx context.Context, refs []string, w io.Writer) error {
 		// Services name an image that is in no registry by the digest of its index, so its archive must keep that.
 		target := n.target
 		if s.pulled(ctx, n) {
-			if target, err = s.pushable(ctx, target); err != nil {
+			target, err = s.pushable(ctx, target)
+			if err != nil {
 				return err
 			}
 		}

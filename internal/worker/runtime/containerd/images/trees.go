@@ -35,7 +35,8 @@ func readTreeState(ctx context.Context, dir string) (state treeState, _ error) {
 		}
 		state.bytes, state.inodes = state.bytes+st.Blocks*512, state.inodes+1
 		if !info.IsDir() {
-			if state.changed = max(state.changed, st.Ctim.Nano()); st.Nlink > 1 {
+			state.changed = max(state.changed, st.Ctim.Nano())
+			if st.Nlink > 1 {
 				linked[st.Ino] = true
 			}
 		}
@@ -65,7 +66,8 @@ func restoreTree(ctx context.Context, intact, damaged string) (restored int, _ e
 		if err := os.Rename(from, to); err != nil { //nolint:gosec // no container can write to a layer
 			return err
 		}
-		if restored++; entry.IsDir() {
+		restored++
+		if entry.IsDir() {
 			return fs.SkipDir
 		}
 		return nil

@@ -72,7 +72,8 @@ func (s *Store) EnsureUnpacked(ctx context.Context, ref string, i *Image) (err e
 	}
 	defer func() { done(err) }()
 	s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "unpacking an incomplete image", slog.String("image", ref))
-	if err = s.unpack(ctx, images.Image{Name: ref, Target: i.target}); err == nil {
+	err = s.unpack(ctx, images.Image{Name: ref, Target: i.target})
+	if err == nil {
 		return nil
 	}
 	if damage := s.damagedLayer(ctx, i); damage != nil {

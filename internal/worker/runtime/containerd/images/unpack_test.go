@@ -90,7 +90,8 @@ func TestEnsureUnpacked(t *testing.T) {
 		t.Helper()
 		calls := 0
 		layers.stat = func() error {
-			if calls++; calls == 1 {
+			calls++
+			if calls == 1 {
 				return errdefs.ErrNotFound
 			}
 			return result

@@ -138,7 +138,8 @@ func blobHolders(all map[string]*namedImage) map[digest.Digest]int {
 // releaseBlobs is releaseLayers for compressed layers.
 func (s *Store) releaseBlobs(ctx context.Context, holders map[digest.Digest]int, n *namedImage) (size uint64) {
 	for _, layer := range n.manifest.Layers {
-		if holders[layer.Digest]--; holders[layer.Digest] > 0 {
+		holders[layer.Digest]--
+		if holders[layer.Digest] > 0 {
 			continue
 		}
 		if info, err := s.cfg.Client.ContentStore().Info(ctx, layer.Digest); err == nil { // else not downloaded

@@ -34,7 +34,8 @@ func (c *Container) Settings() *container.NetworkSettings {
 			ep = &network.EndpointSettings{NetworkID: o.NetworkID, Aliases: o.Aliases, MacAddress: o.MAC}
 		}
 		ep.Links = o.Links
-		if ep.DriverOpts = o.DriverOpts; !c.Overlays[i].Address.IsValid() { // otherwise the swarm allocated it
+		ep.DriverOpts = o.DriverOpts
+		if !c.Overlays[i].Address.IsValid() { // otherwise the swarm allocated it
 			ep.IPAMConfig = requestedAddresses(c.Overlays[i])
 		}
 		n.Networks[o.Name] = ep

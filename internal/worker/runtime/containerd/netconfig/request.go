@@ -95,7 +95,8 @@ func parseEndpoint(name string, ep *network.EndpointSettings) (runtime.OverlayRe
 		four, six = ep.IPAMConfig.IPv4Address, ep.IPAMConfig.IPv6Address
 	}
 	if ep.NetworkID != "" && ep.IPPrefixLen != 0 { // allocated by the swarm
-		if o.Address = netip.PrefixFrom(four, ep.IPPrefixLen); !o.Address.IsValid() {
+		o.Address = netip.PrefixFrom(four, ep.IPPrefixLen)
+		if !o.Address.IsValid() {
 			return o, model.Errorf(model.Invalid, "network %s: prefix length %d of address %s", name, ep.IPPrefixLen, four)
 		}
 		if six.IsValid() {

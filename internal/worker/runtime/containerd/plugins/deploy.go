@@ -44,7 +44,8 @@ func (m *Manager) Deploy(ctx context.Context, from runtime.PluginSource, setting
 		return err
 	}
 	defer release()
-	if r, err = m.converge(ctx, r, d, want, enabled); err != nil || !enabled {
+	r, err = m.converge(ctx, r, d, want, enabled)
+	if err != nil || !enabled {
 		return err
 	}
 	if !r.Enabled {
@@ -80,7 +81,8 @@ func (m *Manager) fetchFor(ctx context.Context, from runtime.PluginSource, want 
 		return nil, err
 	}
 	d.Name, d.Deployed = from.Name, want
-	if d.Settings, err = deployedSettings(&d.Config, want.Settings); err != nil {
+	d.Settings, err = deployedSettings(&d.Config, want.Settings)
+	if err != nil {
 		d.discard()
 		return nil, err
 	}
@@ -100,12 +102,14 @@ func (m *Manager) converge(ctx context.Context, r *record, d *draft, want *deplo
 	next := *r
 	next.Enabled, next.Deployed = false, want
 	if changed && !upgrade {
-		if next.Settings, err = deployedSettings(&r.Config, want.Settings); err != nil {
+		next.Settings, err = deployedSettings(&r.Config, want.Settings)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if r.Enabled && (upgrade || changed || !enabled) {
-		if r, err = m.disableIdle(ctx, r); err != nil {
+		r, err = m.disableIdle(ctx, r)
+		if err != nil {
 			return nil, err
 		}
 	}

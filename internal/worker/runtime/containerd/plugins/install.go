@@ -56,7 +56,8 @@ func (m *Manager) newDraft() (*draft, error) {
 	if err := os.MkdirAll(d.path(""), 0o700); err != nil {
 		return nil, err
 	}
-	if d.store, err = local.NewStore(d.path(contentDir)); err != nil {
+	d.store, err = local.NewStore(d.path(contentDir))
+	if err != nil {
 		d.discard()
 		return nil, err
 	}

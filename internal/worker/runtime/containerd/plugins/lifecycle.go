@@ -74,7 +74,8 @@ func (m *Manager) watch(r *record) <-chan struct{} {
 			p, err := m.revive(ctx, r, stopped)
 			tried()
 			if began := time.Now(); err == nil {
-				if err = m.wait(ctx, r, p); time.Since(began) > steady {
+				err = m.wait(ctx, r, p)
+				if time.Since(began) > steady {
 					retry.Reset()
 				}
 			}

@@ -222,10 +222,12 @@ func (m *Manager) acquire(ctx context.Context, ref string) (_ *record, release f
 	if err != nil {
 		return nil, nil, err
 	}
-	if release, err = m.locks.Lock(ctx, e.record.ID); err != nil {
+	release, err = m.locks.Lock(ctx, e.record.ID)
+	if err != nil {
 		return nil, nil, err
 	}
-	if e, err = m.named(e.record.ID); err != nil {
+	e, err = m.named(e.record.ID)
+	if err != nil {
 		release()
 		return nil, nil, notFound(ref)
 	}

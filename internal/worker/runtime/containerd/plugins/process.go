@@ -53,7 +53,8 @@ func (m *Manager) run(ctx context.Context, r *record, timeout time.Duration) (pr
 	defer cancel()
 	p, err := process.ReadPIDFile(m.pidFile(r))
 	if err != nil {
-		if p, err = m.start(ctx, r); err != nil {
+		p, err = m.start(ctx, r)
+		if err != nil {
 			return p, err
 		}
 	}

@@ -57,10 +57,12 @@ func remoteRef(ref string) (reference.Named, error) {
 func (m *Manager) open(ctx context.Context, named reference.Named, auth *registry.AuthConfig) (_ *remote, err error) {
 	r := &remote{named: named}
 	resolver := m.cfg.Registries.Resolver(ctx, named, auth)
-	if _, r.target, err = resolver.Resolve(ctx, named.String()); err != nil {
+	_, r.target, err = resolver.Resolve(ctx, named.String())
+	if err != nil {
 		return nil, err
 	}
-	if r.fetcher, err = resolver.Fetcher(ctx, named.String()); err != nil {
+	r.fetcher, err = resolver.Fetcher(ctx, named.String())
+	if err != nil {
 		return nil, err
 	}
 	if ctdimages.IsIndexType(r.target.MediaType) {

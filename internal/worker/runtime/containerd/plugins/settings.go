@@ -36,7 +36,8 @@ func (m *Manager) Set(ctx context.Context, ref string, settings []string) error 
 	}
 	next := *r
 	for _, setting := range settings {
-		if next.Settings, err = apply(&r.Config, next.Settings, setting); err != nil {
+		next.Settings, err = apply(&r.Config, next.Settings, setting)
+		if err != nil {
 			return err
 		}
 	}

@@ -76,7 +76,8 @@ func adoptChanges(tx *bbolt.Tx, kinds []Kind) error {
 func (d *DB) write(change func(*bbolt.Tx) error) error {
 	number := uint64(0)
 	err := d.db.Batch(func(tx *bbolt.Tx) (err error) {
-		if number, err = tx.Bucket([]byte(digestBucket)).NextSequence(); err != nil {
+		number, err = tx.Bucket([]byte(digestBucket)).NextSequence()
+		if err != nil {
 			return err
 		}
 		return errors.Join(change(tx), noteWriter(tx))
@@ -96,7 +97,8 @@ func noteNewest(root string, number uint64) error {
 	path := newestPath(root)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+		err = os.MkdirAll(filepath.Dir(path), 0o700)
+		if err == nil {
 			f, err = os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 		}
 	}
@@ -141,7 +143,8 @@ func refuseOlder(root string, db *bbolt.DB) (*bbolt.DB, *bolt.DamageError, error
 	if err := db.Close(); err != nil {
 		return nil, nil, fmt.Errorf("close container database: %w", err)
 	}
-	if damage.Aside, err = bolt.SetAside(damage.Path); err != nil {
+	damage.Aside, err = bolt.SetAside(damage.Path)
+	if err != nil {
 		return nil, nil, err
 	}
 	db, _, err = bolt.Open(damage.Path)

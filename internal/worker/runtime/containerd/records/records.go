@@ -50,7 +50,8 @@ func Open(root string, log *slog.Logger, kinds ...Kind) (*DB, error) {
 		return nil, err
 	}
 	if !gone && damage == nil {
-		if db, damage, err = refuseOlder(root, db); err != nil {
+		db, damage, err = refuseOlder(root, db)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -87,7 +87,8 @@ func read(ctx context.Context, m ctddocker.RegistryHost, path string, limit int6
 	case resp.StatusCode != http.StatusOK:
 		return nil, "", remoteerrors.NewUnexpectedStatusErr(resp)
 	}
-	if data, err = io.ReadAll(io.LimitReader(resp.Body, limit+1)); err != nil {
+	data, err = io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err != nil {
 		return nil, "", err
 	}
 	if int64(len(data)) > limit {

@@ -191,7 +191,8 @@ func (c *Client) reach(
 	}
 	ctx, broken := complaints(ctx)
 	found, err := config.ConfigureHosts(ctx, o)(host)
-	if err = cmp.Or(err, broken()); err != nil {
+	err = cmp.Or(err, broken())
+	if err != nil {
 		return nil, model.Wrap(model.Precondition, err, "certificates and hosts.toml of registry "+host)
 	}
 	if len(found) == 0 {

@@ -49,7 +49,8 @@ func ask(ctx context.Context, m ctddocker.RegistryHost, path string) (*http.Resp
 			return resp, nil // unsupported authentication scheme
 		}
 		_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxPage)) // so that the connection can be reused
-		if err = errors.Join(err, resp.Body.Close()); err != nil {
+		err = errors.Join(err, resp.Body.Close())
+		if err != nil {
 			return nil, err
 		}
 	}

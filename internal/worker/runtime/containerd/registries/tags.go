@@ -29,7 +29,8 @@ func (c *Client) Tags(ctx context.Context, host, repository string, auth *regist
 		if err != nil {
 			return nil, Explain(host, err)
 		}
-		if all = append(all, page...); len(all) > maxTags {
+		all = append(all, page...)
+		if len(all) > maxTags {
 			return nil, model.Errorf(model.Exhausted, "repository %s/%s has more than %d tags: name those that you want", host, repository, maxTags)
 		}
 		next = further

@@ -58,7 +58,8 @@ func Extract(dir string, archive []byte) error {
 		} else if err != nil {
 			return err
 		}
-		if left -= max(0, h.Size); left < 0 {
+		left -= max(0, h.Size)
+		if left < 0 {
 			return fmt.Errorf("%s is larger than its archive", h.Name)
 		}
 		if err := create(root, h, r); err != nil {
@@ -117,7 +118,8 @@ func Chown(root *os.Root, dir string, archive []byte, fallback Owner, toHost fun
 			owner.GID = h.Gid
 		}
 		if toHost != nil {
-			if owner.UID, owner.GID, err = toHost(owner.UID, owner.GID); err != nil {
+			owner.UID, owner.GID, err = toHost(owner.UID, owner.GID)
+			if err != nil {
 				return fmt.Errorf("owner of %s: %w", name, err)
 			}
 		}

@@ -122,7 +122,8 @@ func follow(filter []instruction, call map[uint32]uint32) (end instruction, last
 			return in, last, true
 		case in.Code == load:
 			field = in.K
-			if value, loaded = call[field]; !loaded {
+			value, loaded = call[field]
+			if !loaded {
 				return instruction{Code: goOn, K: uint32(at)}, last, true
 			}
 		case in.Code == jump:

@@ -19,7 +19,8 @@ func Copy(dst io.Writer, src io.Reader) (written int64, _ error) {
 		n, err := src.Read(buf)
 		if n > 0 {
 			k, err := dst.Write(buf[:n])
-			if written += int64(k); err != nil {
+			written += int64(k)
+			if err != nil {
 				return written, err
 			}
 		}

@@ -38,7 +38,8 @@ func note(journal, name string) error {
 		return fmt.Errorf("record anonymous volume: %w", err)
 	}
 	_, err = f.WriteString(name + "\n")
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return fmt.Errorf("record anonymous volume: %w", err)
 	}
 	return nil

@@ -167,7 +167,8 @@ func (s *Store) mount(ctx context.Context, v *record) error {
 	defer cancel()
 	m, err := source(ctx, v.Options, s.lookup)
 	if err == nil {
-		if err = os.MkdirAll(path, 0o755); err == nil {
+		err = os.MkdirAll(path, 0o755)
+		if err == nil {
 			err = mountAlone(m, path)
 			if number, ok := errors.AsType[unix.Errno](err); ok {
 				err = number // without the passwords in the rest of the error
@@ -343,7 +344,8 @@ func (s *Store) removeDir(ctx context.Context, name string) error {
 		if op.err != nil {
 			return op.err
 		}
-		if on, err = s.mounted(); err != nil {
+		on, err = s.mounted()
+		if err != nil {
 			return err
 		}
 	}

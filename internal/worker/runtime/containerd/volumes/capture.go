@@ -39,8 +39,10 @@ func (s *Store) CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pa
 		if !ok {
 			return runtime.Capture{}, model.Errorf(model.Unavailable, "the copy of volume %s was interrupted", v.GetName())
 		}
-		if senders[v.GetName()] = sender; idle {
-			if idle, err = sender.Unchanged(ctx); err != nil {
+		senders[v.GetName()] = sender
+		if idle {
+			idle, err = sender.Unchanged(ctx)
+			if err != nil {
 				return runtime.Capture{}, err
 			}
 		}

@@ -58,7 +58,8 @@ func (s *Store) release(container string) (names []string) {
 		if slices.Contains(by, container) {
 			names = append(names, name)
 		}
-		if by = slices.DeleteFunc(by, func(id string) bool { return id == container }); len(by) > 0 {
+		by = slices.DeleteFunc(by, func(id string) bool { return id == container })
+		if len(by) > 0 {
 			s.claims[name] = by
 		} else {
 			delete(s.claims, name)

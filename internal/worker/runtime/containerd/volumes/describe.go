@@ -29,7 +29,8 @@ func (s *Store) DescribeVolumes(ctx context.Context, names []string) (list []*sk
 			continue
 		}
 		described := &skepv1.NodeVolume{Name: v.Name, Driver: v.Driver, Labels: v.Labels, Fixed: s.fixed(v.Name), Bytes: -1}
-		if described.Id, err = s.VolumeID(ctx, v.Name); err != nil && model.KindOf(err) != model.NotFound {
+		described.Id, err = s.VolumeID(ctx, v.Name)
+		if err != nil && model.KindOf(err) != model.NotFound {
 			return nil, 0, err
 		}
 		if described.GetId() != "" {
@@ -51,11 +52,13 @@ func (s *Store) measure(ctx context.Context, v *skepv1.NodeVolume) {
 		return allocated(st)
 	}, s.stashes(v.GetName()))
 	if err == nil {
-		if v.Bytes = size; !newest.IsZero() {
+		v.Bytes = size
+		if !newest.IsZero() {
 			v.WrittenAt = timestamppb.New(newest)
 		}
 	}
-	if v.OwnDisk = v.GetFixed() != "" && s.ownDisk(v.GetName()); v.GetOwnDisk() {
+	v.OwnDisk = v.GetFixed() != "" && s.ownDisk(v.GetName())
+	if v.GetOwnDisk() {
 		v.FreeBytes, _ = freeBytes(s.data(v.GetName())) // none after an error
 	}
 }

@@ -47,7 +47,8 @@ func (s *Store) ensure(ctx context.Context, req volume.CreateRequest, ofTask boo
 	hasOnlyName := req.Name != "" && !unnamed && req.Driver == "" && len(req.DriverOpts) == 0
 	if v == nil && hasOnlyName && source == "" {
 		var err error
-		if v, err = s.adopt(ctx, req); err != nil {
+		v, err = s.adopt(ctx, req)
+		if err != nil {
 			return nil, "", err
 		}
 	}
@@ -108,7 +109,8 @@ func (s *Store) createInPlugin(ctx context.Context, req volume.CreateRequest, of
 		if err != nil {
 			return err
 		}
-		if _, err = p.GetVolume(ctx, req.Name); plugin.Refused(err) {
+		_, err = p.GetVolume(ctx, req.Name)
+		if plugin.Refused(err) {
 			err = p.CreateVolume(ctx, req.Name, req.DriverOpts)
 		}
 		if err != nil {

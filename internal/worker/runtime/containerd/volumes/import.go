@@ -47,7 +47,8 @@ func (s *Store) ImportVolume(ctx context.Context, req *client.VolumeImport) (*cl
 	case client.ImportCopy:
 		err = s.copyImport(ctx, req)
 	case client.ImportInstall:
-		if err = s.checkReplaceable(req.Volume, req.Replace); err == nil {
+		err = s.checkReplaceable(req.Volume, req.Replace)
+		if err == nil {
 			err = s.copyImport(ctx, req)
 		}
 		if err == nil {
@@ -97,7 +98,8 @@ func (s *Store) inspectImport(ctx context.Context, req *client.VolumeImport) (*c
 		if err := s.checkReplaceable(req.Volume, true); err != nil {
 			result.Obstacle = err.Error()
 		}
-		if result.Staged, err = walkSize(ctx, s.importDir(req.Volume), allocated); err != nil {
+		result.Staged, err = walkSize(ctx, s.importDir(req.Volume), allocated)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -109,7 +111,8 @@ func (s *Store) inspectImport(ctx context.Context, req *client.VolumeImport) (*c
 		return nil, err
 	}
 	return result, safepath.Walk(ctx, from, func(e *safepath.Entry) error {
-		if result.Size += allocated(&e.Stat) / int64(max(1, linksOf(e))); !e.Is(unix.S_IFDIR) {
+		result.Size += allocated(&e.Stat) / int64(max(1, linksOf(e)))
+		if !e.Is(unix.S_IFDIR) {
 			result.Files++
 		}
 		if changed := time.Unix(e.Stat.Ctim.Unix()); changed.After(result.Changed) {

@@ -111,7 +111,8 @@ func TestReturnKeepsDockersData(t *testing.T) {
 		r.runTask("newer")
 		writes := 0
 		r.store.afterWrite = func() error {
-			if writes++; writes == failAt {
+			writes++
+			if writes == failAt {
 				return errors.New("crash")
 			}
 			return nil

@@ -66,7 +66,8 @@ func (s *Store) returnImport(ctx context.Context, req *client.VolumeImport) (kep
 	if err := s.checkIdle(req.Volume); err != nil {
 		return "", err
 	}
-	if kept, err = s.exchange(returning, data); err != nil {
+	kept, err = s.exchange(returning, data)
+	if err != nil {
 		return "", fmt.Errorf("give volume %s to Docker: %w", req.Volume, err)
 	}
 	return kept, s.wrote(atomicfile.Write(filepath.Join(s.dir(req.Volume), untouchedFile), nil, 0o600))

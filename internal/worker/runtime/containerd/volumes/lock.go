@@ -76,7 +76,8 @@ func (s *Store) lock(t *skepv1.VolumeTransfer, name string) error {
 	case err != nil:
 		return err
 	case id == "":
-		if err = s.prepareLock(t, name); err == nil {
+		err = s.prepareLock(t, name)
+		if err == nil {
 			err = atomicfile.Replace(filepath.Join(s.dir(name), nextLockFile), filepath.Join(s.dir(name), lockFile))
 		}
 		if err := s.wrote(err); err != nil {

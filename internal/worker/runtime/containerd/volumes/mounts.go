@@ -383,7 +383,8 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 			wait = pluginCreateTime // a retry would create another volume
 		}
 		var err error
-		if req, err = anonymous(req); err != nil {
+		req, err = anonymous(req)
+		if err != nil {
 			return err
 		}
 		if err := note(p.Journal, req.Name); err != nil {
@@ -406,7 +407,8 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	nocopy = nocopy || ofTask && req.Labels[volumespec.ImplicitLabel] != "" // Renew fills it
 	there := true                                                           // its files can be looked at
 	if v.external() {
-		if there = subpath != "" || !nocopy && inLayers(p.Rootfs, point.Destination); there {
+		there = subpath != "" || !nocopy && inLayers(p.Rootfs, point.Destination)
+		if there {
 			if err := p.attach(ctx, v.Name, wait); err != nil {
 				return err
 			}
@@ -431,7 +433,8 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 		}
 	}
 	if subpath != "" {
-		if path, err = within(path, subpath, point.Destination); err != nil {
+		path, err = within(path, subpath, point.Destination)
+		if err != nil {
 			return err
 		}
 	}

@@ -95,7 +95,8 @@ func source(ctx context.Context, options map[string]string, find lookup) (ctdmou
 			server, _, _ = strings.Cut(path, "/")
 		}
 		var err error
-		if m.Options, err = credentials(m.Options); err != nil {
+		m.Options, err = credentials(m.Options)
+		if err != nil {
 			return m, err
 		}
 	default:
@@ -113,7 +114,8 @@ func source(ctx context.Context, options map[string]string, find lookup) (ctdmou
 	}
 	address, err := netip.ParseAddr(server)
 	if err != nil {
-		if address, err = find(ctx, server); err != nil {
+		address, err = find(ctx, server)
+		if err != nil {
 			return m, fmt.Errorf("error resolving passed in network volume address: %w", err)
 		}
 	}

@@ -51,7 +51,8 @@ func (s *Store) originOf(name string) (o origin, _ bool) {
 }
 
 func (s *Store) setOrigin(ctx context.Context, name string, o origin) (err error) {
-	if o.VolumeID, err = s.VolumeID(ctx, name); err != nil {
+	o.VolumeID, err = s.VolumeID(ctx, name)
+	if err != nil {
 		return err
 	}
 	data, err := json.Marshal(o)

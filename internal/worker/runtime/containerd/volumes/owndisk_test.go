@@ -136,7 +136,8 @@ func (c diskCase) interrupted(t *testing.T, changes int, course string) bool {
 		succeed(t, errors.Join(c.lock(t.Context()), c.install(t.Context())))
 		calls = callsOf(c.undo)
 	}
-	if calls = c.interrupt(t, changes, calls...); calls == nil {
+	calls = c.interrupt(t, changes, calls...)
+	if calls == nil {
 		return false
 	}
 	for _, n := range c.nodes() {

@@ -66,7 +66,8 @@ func (s *Store) renew(ctx context.Context, v *record, r Renewal) error {
 	}
 	if !hasOrigin { // it is new, or was moved or restored
 		o = origin{Image: r.Image}
-		if o.listing, err = listImage(ctx, r.Rootfs, r.Path); err != nil {
+		o.listing, err = listImage(ctx, r.Rootfs, r.Path)
+		if err != nil {
 			return err
 		}
 	}

@@ -138,7 +138,8 @@ func scrubPace(ctx context.Context) func(bytes uint64) error {
 		if bytes == 0 {
 			bytes = scrubFileCost
 		}
-		if owed += time.Duration(bytes) * time.Second / scrubRate; owed < shortestSleep {
+		owed += time.Duration(bytes) * time.Second / scrubRate
+		if owed < shortestSleep {
 			return nil
 		}
 		err := backoff.Sleep(ctx, owed)

@@ -144,7 +144,8 @@ func moveEntries(from, to string) error {
 		target := filepath.Join(to, name)
 		err := unix.Renameat2(int(dir.Fd()), name, unix.AT_FDCWD, target, unix.RENAME_NOREPLACE)
 		if errors.Is(err, unix.EINVAL) { // NFS does not support the flag
-			if _, err = os.Lstat(target); errors.Is(err, fs.ErrNotExist) {
+			_, err = os.Lstat(target)
+			if errors.Is(err, fs.ErrNotExist) {
 				err = unix.Renameat(int(dir.Fd()), name, unix.AT_FDCWD, target)
 			}
 		}

@@ -189,7 +189,8 @@ func (s *Store) SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 		if !isComplete || round.newID != v.GetNewId() {
 			return model.Errorf(model.Unavailable, "the copy of volume %s was interrupted", v.GetName())
 		}
-		if seal.ManifestHashes[v.GetName()], err = s.writeManifest(c, round.manifest); err != nil {
+		seal.ManifestHashes[v.GetName()], err = s.writeManifest(c, round.manifest)
+		if err != nil {
 			return err
 		}
 	}

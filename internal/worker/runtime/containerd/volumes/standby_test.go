@@ -275,7 +275,8 @@ func TestStandbyGuardsItsSeal(t *testing.T) {
 	r.from.store(t, "data", "newer")
 
 	for _, connection := range []string{"an open", "a new"} {
-		if r.next = 0; r.pass(ctx) == nil {
+		r.next = 0
+		if r.pass(ctx) == nil {
 			t.Errorf("%s connection has written to the sealed directory", connection)
 		}
 		r.disconnect()
@@ -331,7 +332,8 @@ func TestInterruptedFailover(t *testing.T) {
 			succeed(t, r.pass(t.Context()))
 			r.disconnect()
 			r.to.afterWrite = func() error {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return errors.New("killed")
 				}
 				return nil

@@ -45,11 +45,14 @@ func (s *Store) makePartial(name, id string) (stashes *os.Root, partial string, 
 		return nil, "", model.Errorf(model.Precondition, "%s is not a directory: delete it", s.stashes(name))
 	}
 	removeACLs(s.stashes(name)) // or restored files would inherit them
-	if stashes, err = data.OpenRoot(runtime.StashDir); err != nil {
+	stashes, err = data.OpenRoot(runtime.StashDir)
+	if err != nil {
 		return nil, "", err
 	}
-	if partial = id + partialSuffix; stashes.RemoveAll(partial) == nil {
-		if err = stashes.Mkdir(partial, 0o700); err == nil {
+	partial = id + partialSuffix
+	if stashes.RemoveAll(partial) == nil {
+		err = stashes.Mkdir(partial, 0o700)
+		if err == nil {
 			return stashes, partial, nil
 		}
 	}

@@ -248,7 +248,8 @@ func (tr *transfer) interrupt(t *testing.T, changes int, calls ...func(context.C
 	t.Helper()
 	for _, n := range tr.nodes() {
 		n.afterWrite = func() error {
-			if changes--; changes == 0 {
+			changes--
+			if changes == 0 {
 				return errStopped
 			}
 			return nil
@@ -331,7 +332,8 @@ func testInterruption(t *testing.T, tr *transfer, changes int, course string, fa
 	case "completed":
 		rest = tr.interrupt(t, changes, tr.lock, tr.install, tr.retire)
 	case "undone":
-		if rest = tr.interrupt(t, changes, tr.lock, tr.install); rest != nil {
+		rest = tr.interrupt(t, changes, tr.lock, tr.install)
+		if rest != nil {
 			rest = append(rest[:0], tr.undo)
 		}
 	default:

@@ -48,10 +48,12 @@ func (s *Store) verifyStandby(ctx context.Context, t *skepv1.VolumeTransfer, rea
 		files, bytes := manifest.Size()
 		check.manifests[c], result.Files, result.Bytes = manifest, result.GetFiles()+files, result.GetBytes()+bytes
 	}
-	if result.CheckedFiles, _, err = check.run(ctx, namesTimeout, treecopy.Verification{Names: true}); err != nil {
+	result.CheckedFiles, _, err = check.run(ctx, namesTimeout, treecopy.Verification{Names: true})
+	if err != nil {
 		return nil, err
 	}
-	if _, result.VerifiedBytes, err = check.run(ctx, readFor, treecopy.Verification{Contents: true}); err != nil {
+	_, result.VerifiedBytes, err = check.run(ctx, readFor, treecopy.Verification{Contents: true})
+	if err != nil {
 		return nil, err
 	}
 	for _, c := range copies {

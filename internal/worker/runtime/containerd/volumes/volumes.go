@@ -181,7 +181,8 @@ func (s *Store) create(req volume.CreateRequest, ofTask bool) (_ *record, warnin
 		return nil, "", err
 	}
 	if req.Name == "" {
-		if req, err = anonymous(req); err != nil {
+		req, err = anonymous(req)
+		if err != nil {
 			return nil, "", err
 		}
 	} else if err := docker.ValidateVolumeName(req.Name); err != nil {
@@ -349,7 +350,8 @@ func walkSize(ctx context.Context, dir string, size func(*unix.Stat_t) int64, sk
 			return fs.SkipDir
 		}
 		if e.Is(unix.S_IFREG) && !seen[e.Stat.Ino] {
-			if n += size(&e.Stat); e.Stat.Nlink > 1 {
+			n += size(&e.Stat)
+			if e.Stat.Nlink > 1 {
 				seen[e.Stat.Ino] = true
 			}
 		}

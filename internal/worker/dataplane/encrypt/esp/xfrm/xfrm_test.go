@@ -86,7 +86,8 @@ func keeps(t *testing.T, ns netns.NsHandle, local netip.Addr) error {
 	for _, g := range x.Guards() {
 		errs = append(errs, x.RemoveGuard(g))
 	}
-	if have, err = x.Observe(mine); err != nil || len(have.SAs)+len(have.Policies) != 0 || slices.Contains(have.Guards, true) {
+	have, err = x.Observe(mine)
+	if err != nil || len(have.SAs)+len(have.Policies) != 0 || slices.Contains(have.Guards, true) {
 		t.Errorf("left are %+v, %v", have, err)
 	}
 	if _, _, err := x.Look(sa.SAID); !errors.Is(err, unix.ESRCH) {

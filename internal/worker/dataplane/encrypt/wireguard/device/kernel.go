@@ -75,7 +75,8 @@ func (k *Kernel) Write(changes Changes) error {
 	var have Config
 	if slices.ContainsFunc(changes.Peers, func(p Change) bool { return len(p.Drop) > 0 }) {
 		var err error
-		if have, err = k.Read(); err != nil {
+		have, err = k.Read()
+		if err != nil {
 			return err
 		}
 	}

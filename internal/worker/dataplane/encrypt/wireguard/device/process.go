@@ -130,7 +130,8 @@ func makeLink(s Serving) (link tun.Device, err error) {
 	if err := netns.Set(ns); err != nil {
 		return nil, fmt.Errorf("make link in %s: %w", s.Namespace, err)
 	}
-	if link, err = tun.CreateTUN(Link, s.MTU); err == nil {
+	link, err = tun.CreateTUN(Link, s.MTU)
+	if err == nil {
 		link, err = newForeignLink(link)
 	}
 	if back := netns.Set(own); back != nil {
