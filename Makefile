@@ -210,10 +210,11 @@ full-https: deps-full-https e2e-programs $(BIN)/oauth2proxy ## the HTTPS router 
 full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
+EXAMPLE_TESTS := WebApp|WordPress|PointInTime|Uploads
 RECOVERY_TESTS := LostServer.*|LifeAfterRecovery|OldServerReturns|RecoveryWith.*|BusyDatabaseOnSlowLink|CostOfSmallBackups
 
 full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI (root)
-	SKEP_FULL=1 $(E2ETEST) -skip '^Test(WebApp|WordPress|$(RECOVERY_TESTS))$$' ./e2e/storage
+	SKEP_FULL=1 $(E2ETEST) -skip '^Test($(EXAMPLE_TESTS)|$(RECOVERY_TESTS))$$' ./e2e/storage
 
 full-recovery: deps-full-recovery e2e-programs ## lost servers that one command brings back, and the benchmarks of backups (root)
 	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^Test($(RECOVERY_TESTS))$$)' ./e2e/storage
@@ -221,8 +222,8 @@ full-recovery: deps-full-recovery e2e-programs ## lost servers that one command 
 full-ageing: deps-full-ageing e2e-programs ## 300 releases with built, loaded and pulled images on a disk of 2 GB (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestAgeing$$' ./e2e/images
 
-full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wordpress, as their READMEs describe them (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^Test(WebApp|WordPress)$$' ./e2e/storage
+full-examples: deps-full-storage e2e-programs ## the examples webapp, wordpress, postgres-pitr and uploads, as their READMEs describe them (root)
+	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^Test($(EXAMPLE_TESTS))$$)' ./e2e/storage
 
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages, go install, and the README of examples/shop (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install

@@ -28,6 +28,7 @@ for platform; do
 	fi
 done
 pack examples/notes/{README.md,Dockerfile,requirements.txt,*.py,migrations/*.sql} examples/prometheus/{README.md,*.{yaml,yml}} \
+	examples/postgres-pitr/{README.md,compose.yaml,pg_hba.conf,scripts/*.sh} examples/uploads/{README.md,Dockerfile,compose.yaml,app.py} \
 	examples/wordpress/{README.md,*.yaml} examples/shop/{README.md,*.{yaml,py,sql}} >"$dist/examples.tar.gz"
 install -m 755 packaging/install.sh "$dist"
 (cd "$dist" && sha256sum -- *"${version%-dev}"* examples.tar.gz install.sh >SHA256SUMS)

@@ -85,7 +85,8 @@ func TestRoundTrip(t *testing.T) {
 				}
 				path = dir + "/compose.yaml"
 			}
-			original, err := compose.Load(t.Context(), compose.Options{Files: []string{path}, Env: []string{"TOKEN=x", "ADDRESS=192.0.2.1"}})
+			env := strings.Fields("TOKEN=x ADDRESS=192.0.2.1 DB_PASSWORD=x S3_ENDPOINT=x S3_BUCKET=x KEY_ID=x KEY_SECRET=x")
+			original, err := compose.Load(t.Context(), compose.Options{Files: []string{path}, Env: env})
 			if err != nil {
 				t.Fatal(err)
 			}
