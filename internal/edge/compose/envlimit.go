@@ -3,6 +3,8 @@ package compose
 import (
 	"fmt"
 	"iter"
+	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 )
@@ -11,13 +13,13 @@ import (
 // takes every $NAME outside of single quotes for a reference. earlier are the variables of other files.
 func checkExpansion(name string, data []byte, earlier map[string]string) error {
 	text := string(data)
-	if !strings.Contains(text, "$") {
+	if !strings.ContainsAny(text, `$\`) {
 		return nil
 	}
 	sizes, total := map[string]int{}, 0
 	for a := range assignmentsIn(text) {
 		size := len(a.value)
-		for other := range referencesIn(a.value) {
+		for other := range referencesIn(decodeOctal(a.value)) {
 			size += max(sizes[other], len(earlier[other]))
 		}
 		sizes[a.name] = size
@@ -85,6 +87,19 @@ func valueAt(text string) string {
 		}
 	}
 	return text
+}
+
+var octalEscape = regexp.MustCompile(`\\0[0-3][0-7]{2}`)
+
+// decodeOctal decodes the escapes that can spell a reference in double quotes, such as \0044 for a dollar sign.
+func decodeOctal(value string) string {
+	if !strings.HasPrefix(value, `"`) {
+		return value
+	}
+	return octalEscape.ReplaceAllStringFunc(value, func(escape string) string {
+		code, _ := strconv.ParseUint(escape[2:], 8, 8) // the pattern admits only valid numbers
+		return string(rune(code))
+	})
 }
 
 // referencesIn yields the NAME of each $NAME and ${NAME} in a value, unless that is in single quotes.

@@ -63,6 +63,9 @@ func TestLimits(t *testing.T) {
 		"variables on one line": {
 			file: web, env: `A0="a"` + numbered(40, ` export A%d="\"=$A%d"B='\\'A%[1]d="$A%[1]d$A%[1]d"`), want: ".env: line 1: references",
 		},
+		"variables with octal escapes": {
+			file: web, env: "A=a\n" + strings.Repeat(`A="\0044A\0044\0101"`+"\n", 24), want: "references to variables expand",
+		},
 		"variables with quoted lines": {file: web, env: strings.Repeat("A=\"\nB=$A\n#$A\"\n", 40), want: "references to variables expand"},
 	} {
 		t.Run(name, func(t *testing.T) {
