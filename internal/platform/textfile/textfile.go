@@ -25,7 +25,7 @@ var loneCR = regexp.MustCompile(`\r[^\r\n]`)
 // Decode returns a text file as UTF-8 without a byte order mark. Its lines end with LF or CRLF.
 func Decode(name string, data []byte) ([]byte, error) {
 	if len(data) > maxFile {
-		return nil, fmt.Errorf("%s has %d MB, but such a file may have at most %d", name, len(data)>>20, maxFile>>20)
+		return nil, fmt.Errorf("%s is larger than %d MB, the limit for such a file: shorten it, or check the path", name, maxFile>>20)
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
