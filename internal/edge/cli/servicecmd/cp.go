@@ -118,9 +118,6 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 		_, err = io.Copy(cmdutil.Raw(a.Out), counted)
 	} else {
 		err = unpackComplete(counted, source, to)
-		if err == nil {
-			_, err = io.Copy(io.Discard, counted) // an archive that is cut between two files looks complete
-		}
 	}
 	switch {
 	case err != nil:
