@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/container"
+	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -216,6 +217,10 @@ func TestRoundTrip(t *testing.T) {
 	if err := os.Link(from.Running.Name()+"/d/f", from.Running.Name()+"/d/same"); err != nil {
 		t.Fatal(err)
 	}
+	const linkTime = 1e9
+	if err := unix.Lutimes(from.Running.Name()+"/d/l", []unix.Timeval{{Sec: linkTime}, {Sec: linkTime}}); err != nil {
+		t.Fatal(err)
+	}
 	var b bytes.Buffer
 	var st *container.PathStat
 	err := from.CopyFrom(t.Context(), "/d", func(s *container.PathStat) io.Writer { st = s; return &b })
@@ -236,6 +241,9 @@ func TestRoundTrip(t *testing.T) {
 	}
 	if link, err := os.Readlink(into + "/d/l"); err != nil || link != "f" {
 		t.Errorf("link to %q, %v", link, err)
+	}
+	if link, err := os.Lstat(into + "/d/l"); err != nil || link.ModTime().Unix() != linkTime {
+		t.Errorf("the link has not kept its time: %v, %v", link, err)
 	}
 }
 

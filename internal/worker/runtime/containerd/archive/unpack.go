@@ -228,10 +228,7 @@ func (u *unpacker) make(h *tar.Header, dir *os.Root, name string, r io.Reader, e
 	case tar.TypeLink:
 		return u.link(h, dir, name)
 	case tar.TypeSymlink:
-		if err := dir.Symlink(h.Linkname, name); err != nil {
-			return err
-		}
-		return dir.Lchown(name, uid, gid)
+		return symlink(h, dir, name, uid, gid)
 	case tar.TypeDir:
 		if !exists {
 			if err := dir.Mkdir(name, 0o700); err != nil {
@@ -284,6 +281,20 @@ func (u *unpacker) regular(h *tar.Header, dir *os.Root, name string, r io.Reader
 		return unix.Fsetxattr(int(f.Fd()), capabilityXattr, hostCapability([]byte(v), u.userNS), 0)
 	}
 	return nil
+}
+
+// symlink creates a symbolic link with its owner and time.
+func symlink(h *tar.Header, dir *os.Root, name string, uid, gid int) error {
+	if err := dir.Symlink(h.Linkname, name); err != nil {
+		return err
+	}
+	if err := dir.Lchown(name, uid, gid); err != nil {
+		return err
+	}
+	modified := unix.Timespec{Sec: h.ModTime.Unix(), Nsec: int64(h.ModTime.Nanosecond())}
+	return inDir(dir, func(fd int) error {
+		return unix.UtimesNanoAt(fd, name, []unix.Timespec{modified, modified}, unix.AT_SYMLINK_NOFOLLOW)
+	})
 }
 
 // link creates a hard link to an existing file.
