@@ -1,9 +1,10 @@
 package harness
 
 import (
+	"encoding/base64"
 	"encoding/binary"
+	"encoding/pem"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // GrowthLimit is the factor by which the CPU time may grow for ten times the size.
@@ -42,13 +44,33 @@ func (s *Swarm) WriteUsageHistory(t *testing.T, node string, replicas int) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+	key := s.taskKey(t, node)
 	for ago := 1; ago <= 7*24; ago++ {
-		writeHour(t, dir, time.Now().Add(-time.Duration(ago)*time.Hour).Truncate(time.Hour), replicas)
+		writeHour(t, dir, time.Now().Add(-time.Duration(ago)*time.Hour).Truncate(time.Hour), replicas, key)
 	}
 }
 
+// taskKey returns the key of the records of a node without autolock.
+func (s *Swarm) taskKey(t *testing.T, node string) (key []byte) {
+	t.Helper()
+	Eventually(t, 30*time.Second, node+" has a task key", func() error {
+		text, err := os.ReadFile(filepath.Join(s.Node(t, node).Dir, "data/swarm/certificates/swarm-node.key"))
+		block, _ := pem.Decode(text)
+		if block == nil || block.Headers["skep-task-key"] == "" {
+			return Unexpected("no key", err)
+		}
+		record, err := base64.StdEncoding.DecodeString(block.Headers["skep-task-key"])
+		if err != nil {
+			return err
+		}
+		key, err = raftstore.Open(record)
+		return err
+	})
+	return key
+}
+
 // writeHour writes a file of the usage history, as docs/format/files.md describes it.
-func writeHour(t *testing.T, dir string, hour time.Time, replicas int) {
+func writeHour(t *testing.T, dir string, hour time.Time, replicas int, key []byte) {
 	t.Helper()
 	var file []byte
 	for minute := range int64(60) {
@@ -64,8 +86,11 @@ func writeHour(t *testing.T, dir string, hour time.Time, replicas int) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		data, err = raftstore.Seal(key, data)
+		if err != nil {
+			t.Fatal(err)
+		}
 		file = binary.LittleEndian.AppendUint32(file, uint32(len(data)))
-		file = binary.LittleEndian.AppendUint32(file, crc32.ChecksumIEEE(data))
 		file = append(file, data...)
 	}
 	if err := os.WriteFile(filepath.Join(dir, hour.UTC().Format("2006010215")+"-1"), file, 0o600); err != nil {

@@ -2,7 +2,6 @@ package usagelog
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 	if q.GetStepMinutes() == 0 || q.GetSteps() > usagehistory.MaxSteps {
 		return nil, model.Errorf(model.Invalid, "read the usage history: invalid period")
 	}
-	files, current, err := l.snapshot()
+	files, keys, current, err := l.snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -31,12 +30,11 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if !s.overlaps(usagehistory.Minute(f.hour)) || f.size > MaxBytes {
+		if !s.overlaps(usagehistory.Minute(f.hour)) {
 			continue
 		}
-		data, _ := os.ReadFile(f.path) // what was read before an error is valid
 		var subjects []*totals
-		for record := range decodeRecords(data[:min(int64(len(data)), f.size)]) {
+		for record := range decodeRecords(f.read(), keys) {
 			subjects = s.add(record, subjects)
 		}
 		s.add(current, nil) // after the newest file, which may have a part of the same minute
@@ -46,14 +44,15 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 	return s.answer, nil
 }
 
-// snapshot returns the files with their current sizes, and the minute that is in none of them.
-func (l *Log) snapshot() ([]storedFile, *skepv1.UsageMinute, error) {
+// snapshot returns the files with their current sizes, their keys, and the minute that is in none of them.
+func (l *Log) snapshot() ([]storedFile, [][]byte, *skepv1.UsageMinute, error) {
 	l.disk.Lock()
 	defer l.disk.Unlock()
 	files, err := storedFiles(l.dir)
+	keys := l.currentKeys()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return files, l.current.record(map[Subject]uint64{}), err
+	return files, keys, l.current.record(map[Subject]uint64{}), err
 }
 
 // summary collects records into the steps of a query.

@@ -1,20 +1,14 @@
 package usagelog
 
 import (
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io/fs"
-	"iter"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/status/usagehistory"
 )
 
@@ -27,8 +21,6 @@ const (
 	blockBytes = 4096
 	// hourLayout is the format of the hour, in UTC, that begins the name of a file.
 	hourLayout = "2006010215"
-	// headerBytes is the length of what precedes a record: its length and its checksum.
-	headerBytes = 8
 )
 
 // hourFile is the file that is being written. A daemon never appends to the file of another.
@@ -50,14 +42,11 @@ func createHourFile(dir string, hour time.Time) (*hourFile, error) {
 	return &hourFile{file: file, hour: hour, positions: map[Subject]uint64{}}, nil
 }
 
-func (f *hourFile) append(m *minute) error {
-	data, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, headerBytes), m.record(f.positions))
+func (f *hourFile) append(m *minute, key []byte) error {
+	data, err := appendRecord(nil, m.record(f.positions), key)
 	if err != nil {
 		return err
 	}
-	record := data[headerBytes:]
-	binary.LittleEndian.PutUint32(data, uint32(len(record)))
-	binary.LittleEndian.PutUint32(data[4:], crc32.ChecksumIEEE(record))
 	if _, err := f.file.Write(data); err != nil {
 		return err
 	}
@@ -70,24 +59,6 @@ func (f *hourFile) close() {
 	_ = f.file.Close() // an error loses only history
 	if !f.hasRecord {
 		_ = os.Remove(f.file.Name()) // prune tries again
-	}
-}
-
-// decodeRecords returns the records of a file, up to the first damaged one.
-func decodeRecords(data []byte) iter.Seq[*skepv1.UsageMinute] {
-	return func(yield func(*skepv1.UsageMinute) bool) {
-		for len(data) >= headerBytes {
-			length, sum := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
-			data = data[headerBytes:]
-			if length == 0 || int(length) > len(data) || crc32.ChecksumIEEE(data[:length]) != sum {
-				return
-			}
-			record := new(skepv1.UsageMinute)
-			if proto.Unmarshal(data[:length], record) != nil || !yield(record) {
-				return
-			}
-			data = data[length:]
-		}
 	}
 }
 

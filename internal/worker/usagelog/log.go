@@ -43,6 +43,7 @@ type Log struct {
 	// disk is held while the files are listed or written, so that a query finds each minute exactly once.
 	disk sync.Mutex
 	file *hourFile // nil until the next minute is written
+	keys Keys      // nil until Unseal
 	// failing is set while writes fail, so that only the first error is logged.
 	failing bool
 
@@ -115,11 +116,12 @@ func (l *Log) flush(now time.Time, all bool) {
 		due = due.takeIncidents()
 	}
 	l.mu.Unlock()
-	if len(due.usage)+len(due.routes) == 0 {
+	keys := l.currentKeys()
+	if len(due.usage)+len(due.routes) == 0 || len(keys) == 0 {
 		return
 	}
 
-	err := l.write(due)
+	err := l.write(due, keys[0])
 	if err != nil && !l.failing {
 		l.log.Warn("cannot write the usage history", slog.Any("error", err))
 	}
@@ -127,7 +129,7 @@ func (l *Log) flush(now time.Time, all bool) {
 }
 
 // write appends a minute to the file of its hour.
-func (l *Log) write(m *minute) error {
+func (l *Log) write(m *minute, key []byte) error {
 	hour := usagehistory.TimeOf(m.number).Truncate(time.Hour)
 	if l.file == nil || !l.file.hour.Equal(hour) {
 		l.closeFile()
@@ -140,7 +142,7 @@ func (l *Log) write(m *minute) error {
 		}
 		l.file = file
 	}
-	err := l.file.append(m)
+	err := l.file.append(m, key)
 	if err != nil { // nothing may follow a torn record
 		l.closeFile()
 	}

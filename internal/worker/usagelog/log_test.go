@@ -1,10 +1,9 @@
 package usagelog
 
 import (
+	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -24,10 +23,25 @@ import (
 
 var web = Subject{Service: "shop_web", Stack: "shop", Name: "1"}
 
+func keysNamed(names ...string) Keys {
+	return func() (keys [][]byte, _ error) {
+		for _, name := range names {
+			keys = append(keys, []byte(name))
+		}
+		return keys, nil
+	}
+}
+
+func unsealed(dir string) *Log {
+	l := New(dir, slog.New(slog.DiscardHandler))
+	l.Unseal(keysNamed("first"))
+	return l
+}
+
 // run runs a log as a daemon does, until stop is called.
 func run(t *testing.T, dir string) (l *Log, stop func()) {
 	t.Helper()
-	l = New(dir, slog.New(slog.DiscardHandler))
+	l = unsealed(dir)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- l.Run(ctx) }()
@@ -126,7 +140,7 @@ func TestIncidentSurvivesACrash(t *testing.T) {
 			synctest.Wait()
 		}
 		l.AddRequests("shop_web", "shop.test", Requests{Latencies: [...]uint64{1, 11: 0}})
-		for log, want := range map[*Log]string{l: "[3] [3] [16]", New(dir, nil): "[3] [3] [15]"} {
+		for log, want := range map[*Log]string{l: "[3] [3] [16]", unsealed(dir): "[3] [3] [15]"} {
 			answer := last(t, log, time.Second)
 			u, r := answer.GetUsage()[0].GetSeries(), answer.GetRoutes()[0].GetSeries()
 			if got := fmt.Sprint(u.GetMemoryKills(), r.GetErrors(), r.GetPeakRequestsPerMinute()); got != want {
@@ -148,6 +162,32 @@ func TestDowntimeIsAGap(t *testing.T) {
 		fill(l, 3)
 		l.AddSample(web, Sample{MemoryPages: 4})
 		wantPages(t, l, 1, 2, -1, -1, 3, 4)
+	})
+}
+
+func TestHistoryNeedsTheKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l, stop := run(t, dir)
+		defer stop()
+		fill(l, 1)
+		l.Unseal(keysNamed())
+		fill(l, 2)
+		l.Unseal(keysNamed("second", "first"))
+		fill(l, 3)
+		l.Unseal(keysNamed("second"))
+		wantPages(t, l, 1, -1, 3, -1)
+
+		l.Unseal(keysNamed("first"))
+		if answer := last(t, l, time.Hour); len(answer.GetUsage()) > 0 {
+			t.Errorf("the replaced key opens %v", answer)
+		}
+		files, _ := storedFiles(dir)
+		for _, f := range files {
+			if bytes.Contains(f.read(), []byte(web.Service)) {
+				t.Errorf("%s has the name of the service", f.path)
+			}
+		}
 	})
 }
 
@@ -255,11 +295,13 @@ func FuzzDecodeRecords(f *testing.F) {
 	seed, _ := proto.Marshal(m.record(map[Subject]uint64{}))
 	f.Add(seed)
 	f.Fuzz(func(_ *testing.T, data []byte) {
-		header := binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, uint32(len(data))), crc32.ChecksumIEEE(data))
-		data = slices.Concat(header, data, data) // as a record, and as the rest of a file
+		key, record := []byte("key"), new(skepv1.UsageMinute)
+		_ = proto.Unmarshal(data, record) // what it has decoded is used
+		sealed, _ := appendRecord(nil, record, key)
+		data = slices.Concat(sealed, data) // as a record, and as the rest of a file
 		s := newSummary(&skepv1.UsageHistoryQuery{StepMinutes: 1, Steps: 10}, 0)
 		var subjects []*totals
-		for record := range decodeRecords(data) {
+		for record := range decodeRecords(data, [][]byte{key}) {
 			subjects = s.add(record, subjects)
 		}
 	})
@@ -278,7 +320,7 @@ func busyMinute(l *Log) {
 
 // BenchmarkWeek reads a week of 100 replicas and ten routes, and prints its size on disk.
 func BenchmarkWeek(b *testing.B) {
-	l := New(b.TempDir(), slog.Default())
+	l := unsealed(b.TempDir())
 	for at := time.Now().Add(-usagehistory.Retention); at.Before(time.Now()); at = at.Add(time.Minute) {
 		l.flush(at, true)
 		busyMinute(l)
@@ -305,7 +347,7 @@ func BenchmarkMinute(b *testing.B) {
 		return float64(m.HeapAlloc)
 	}
 	before := heap()
-	l := New(b.TempDir(), slog.Default())
+	l := unsealed(b.TempDir())
 	for b.Loop() {
 		l.flush(time.Now(), true)
 		for range 6 {
