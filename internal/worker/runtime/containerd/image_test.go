@@ -255,6 +255,7 @@ func TestUnusedImages(t *testing.T) {
 		_, _, err := b.Create(t.Context(), runtime.CreateOptions{Config: &container.Config{Image: used, Cmd: []string{"true"}}})
 		return err == nil
 	})
+	pull(used) // or while the container is being created
 	pull(idle)
 	until(t, "the unused image is removed", func() bool {
 		_, err := b.InspectImage(t.Context(), idle)

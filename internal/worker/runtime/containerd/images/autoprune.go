@@ -62,7 +62,7 @@ func (s *Store) AutoPrune(ctx context.Context, needsSpace func() bool) error {
 		}
 		removed, err := s.removeIfUnchanged(ctx, n)
 		errs = append(errs, err)
-		if removed {
+		if len(removed) > 0 {
 			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that nothing needs, because space is low",
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(slices.Concat(n.tags, n.digests), ", ")))
 		}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/image"
+
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -108,7 +110,7 @@ func (s *Store) CleanImages(ctx context.Context, opts runtime.CleanOptions) (cou
 		if !opts.DryRun {
 			if removed, err := s.removeIfUnchanged(ctx, n); err != nil {
 				return count, bytes, err
-			} else if !removed {
+			} else if len(removed) == 0 {
 				continue
 			}
 		}
@@ -118,16 +120,16 @@ func (s *Store) CleanImages(ctx context.Context, opts runtime.CleanOptions) (cou
 }
 
 // removeIfUnchanged removes an image, unless it has got a name or a container since it was listed.
-func (s *Store) removeIfUnchanged(ctx context.Context, listed *namedImage) (removed bool, _ error) {
+func (s *Store) removeIfUnchanged(ctx context.Context, listed *namedImage) (removed []image.DeleteResponse, _ error) {
 	n, err := s.find(ctx, listed.ID)
 	if err == nil {
 		if n.updated.After(listed.updated) || len(s.cfg.Users()[n.ID]) > 0 {
-			return false, nil
+			return nil, nil
 		}
-		_, err = s.RemoveImage(ctx, n.ID, true)
+		removed, err = s.RemoveImage(ctx, n.ID, true)
 	}
 	if kind := model.KindOf(err); kind == model.NotFound || kind == model.Conflict {
-		return false, nil
+		return nil, nil
 	}
-	return err == nil, err
+	return removed, err
 }

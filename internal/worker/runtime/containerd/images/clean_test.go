@@ -119,3 +119,15 @@ func TestImageThatIsTaggedDuringAPruneStays(t *testing.T) {
 		t.Errorf("removed %d images: %v", count, err)
 	}
 }
+
+func TestImageThatGetsAContainerDuringAPruneStays(t *testing.T) {
+	n := newNode(t)
+	id := n.load(t, "app:1")
+	n.KeepReferencedImages(func(context.Context, []string) ([]string, error) {
+		n.users = map[string][]User{id: {{ID: id}}}
+		return nil, nil
+	})
+	if removed, _, err := n.PruneImages(t.Context(), runtime.PruneOptions{All: true}); len(removed) > 0 || err != nil {
+		t.Errorf("removed %v: %v", removed, err)
+	}
+}

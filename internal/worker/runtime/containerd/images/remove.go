@@ -167,12 +167,14 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 			continue
 		}
 		size := s.releaseLayers(ctx, holders, n)
-		gone, err := s.RemoveImage(ctx, n.ID, true)
+		gone, err := s.removeIfUnchanged(ctx, n)
 		if err != nil {
 			return out, freed, err
 		}
-		out = append(out, gone...)
-		freed += size
+		if len(gone) > 0 {
+			out = append(out, gone...)
+			freed += size
+		}
 	}
 	return out, freed, nil
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 )
 
@@ -87,11 +86,14 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 		if s.isNeeded(ctx, n) {
 			continue // it is asked about again the next time
 		}
-		if _, err := s.RemoveImage(ctx, id, true); err != nil && model.KindOf(err) != model.Conflict { // Conflict: a container uses it now
+		removed, err := s.removeIfUnchanged(ctx, n)
+		if err != nil {
 			return fmt.Errorf("remove unused image: %w", err)
 		}
-		s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that no container has used",
-			slog.String("image_id", id), slog.String("names", strings.Join(n.tags, ", ")), slog.Duration("for", idle.For))
+		if len(removed) > 0 {
+			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "removed an image that no container has used",
+				slog.String("image_id", id), slog.String("names", strings.Join(n.tags, ", ")), slog.Duration("for", idle.For))
+		}
 		if err := s.cfg.Unused.Delete(id); err != nil {
 			return err
 		}
