@@ -166,6 +166,41 @@ func TestMeshClientsOfALostTaskAreReset(t *testing.T) {
 	}
 }
 
+// A server that shuts down resets the connections with an unread request, and their ports are free again at once.
+func TestPortOfAResetConnectionReachesAnotherTask(t *testing.T) {
+	l, near, far := pair(t)
+	a := l.nodes[0]
+	clients := map[string]string{"192.0.2.1:8080": l.host("outside", netip.MustParseAddr("192.0.2.50")), "10.0.1.100:80": near}
+	ports := map[string]net.Addr{}
+	next := l.attach(a, "next", "ingress=10.0.0.6", "n1=10.0.1.6").NetNS
+	for at, from := range clients {
+		client, server := connect(t, from, at, far, "80")
+		if err := errors.Join(server.(*net.TCPConn).SetLinger(0), server.Close()); err != nil {
+			t.Fatal(err)
+		}
+		wantReset(t, at, client)
+		ports[at] = client.LocalAddr()
+		_ = client.Close()
+	}
+	echo(t, next, 80, "next")
+	l.applyAll(&skepv1.NetworkUpdate{
+		Endpoints:        []*skepv1.OverlayEndpoint{kept(a, "next", "10.0.0.6"), endpointOf(a, "n1", "next", "s1", "10.0.1.6", true)},
+		RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "far"}, {NetworkId: "n1", TaskId: "far"}},
+	})
+	for at, from := range clients {
+		err := kernel.WithinPath(from, func(netns.NsHandle) error {
+			c, err := (&net.Dialer{LocalAddr: ports[at], Timeout: 3 * time.Second}).DialContext(t.Context(), "tcp", at)
+			if err != nil {
+				return err
+			}
+			return c.Close()
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestUnroutableTaskKeepsItsConnections(t *testing.T) {
 	l, near, far := pair(t)
 	client, server := connect(t, near, "10.0.1.100:80", far, "80")

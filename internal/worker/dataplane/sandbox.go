@@ -187,8 +187,12 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 			errs = append(errs, err)
 		}
 	}
+	isFirstPlan := s.balancer.balances == nil
 	s.balancer.plan(balances, s.dns.Ports())
 	errs = append(errs, s.balancer.ensure(ns, x, fmt.Sprintf("container %.12s", s.id)))
+	if isFirstPlan && len(s.Overlays) > 0 { // after the rules, which load conntrack
+		errs = append(errs, kernel.Within(ns, kernel.ForgetResetFlows))
+	}
 	return errors.Join(errs...)
 }
 

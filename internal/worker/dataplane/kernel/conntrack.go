@@ -42,6 +42,13 @@ func (f Flow) Client() netip.Addr { return f.request.from.Addr() }
 // Server returns the address that replies, which is a backend if the client has connected to a VIP.
 func (f Flow) Server() netip.Addr { return f.reply.from.Addr() }
 
+// ForgetResetFlows makes the calling thread's namespace drop the entry of a TCP connection as soon as that is reset. By
+// default, the entry stays for ten seconds. If the server has sent the reset, the entry then leads the client's next
+// connection from that port to the same server, which may be gone.
+func ForgetResetFlows() error {
+	return Sysctls([2]string{"net/netfilter/nf_conntrack_tcp_timeout_close", "0"})
+}
+
 // closed reports whether both ends have closed a TCP connection. The kernel replaces such an entry when the client
 // reuses its port, often with the same id, so whatever is meant for the old connection would hit the new one.
 func (f Flow) closed() bool {

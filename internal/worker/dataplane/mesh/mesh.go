@@ -502,7 +502,7 @@ func (m *Mesh) Ensure(p Plan, x *kernel.Report) error {
 		}
 	}
 	if x.Repair { // else nothing was written
-		errs = append(errs, m.redirect(before, m.ports), m.forgetFormer())
+		errs = append(errs, m.redirect(before, m.ports), m.forgetFormer(), kernel.Within(space.NS, kernel.ForgetResetFlows))
 	}
 	return errors.Join(errs...)
 }
