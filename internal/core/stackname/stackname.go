@@ -70,9 +70,12 @@ func Shortest(name string) string {
 // Owner returns the key of the longest of stacks that contains a name, or "" if none does.
 func Owner(name string, stacks []string) string { return longest(name, "_", listed(stacks)) }
 
-// OwnerAmongKeys is Owner for a set of keys, which may be large.
-func OwnerAmongKeys(name string, keys map[string]bool) string {
-	return longest(name, "_", func(key string) bool { return keys[key] })
+// OwnerAmongKeys is Owner for a result of [Keys], which may be long.
+func OwnerAmongKeys(name string, keys []string) string {
+	return longest(name, "_", func(key string) bool {
+		_, found := slices.BinarySearch(keys, key)
+		return found
+	})
 }
 
 // ImageOwner is Owner for an image that was built or loaded. Compose calls its builds shop-web or shop_web, and users

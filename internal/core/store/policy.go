@@ -32,8 +32,6 @@ type Tenancy struct {
 	Policy *skepv1.SwarmPolicy
 	// Stacks are the keys of the stacks that a team or a user has, sorted.
 	Stacks []string
-	// IsStack has the same keys, for lookups.
-	IsStack map[string]bool
 	// Teams are the teams by the keys of their stacks.
 	Teams map[string]*skepv1.Team
 	// Hosts are the grants of host names, by their hosts.
@@ -57,10 +55,6 @@ func NewTenancy(p *skepv1.SwarmPolicy, stacks []string) Tenancy {
 		}
 	}
 	t.Stacks = slices.Clip(stackname.Keys(stacks))
-	t.IsStack = make(map[string]bool, len(t.Stacks))
-	for _, key := range t.Stacks {
-		t.IsStack[key] = true
-	}
 	return t
 }
 

@@ -9,19 +9,12 @@ func SortBy[T, K any](list []T, key func(T) K, compare func(a, b K) int) {
 		key   K
 		index int
 	}
-	entries := make([]entry, len(list))
+	entries, unsorted := make([]entry, len(list)), slices.Clone(list)
 	for i, item := range list {
 		entries[i] = entry{key(item), i}
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return compare(a.key, b.key) })
-	// Items can be large, so they move along the cycles of the permutation, without a copy of the list.
-	for start := range entries {
-		first, at := list[start], start
-		for entries[at].index != start {
-			from := entries[at].index
-			list[at], entries[at].index = list[from], at
-			at = from
-		}
-		list[at], entries[at].index = first, at
+	for i, e := range entries {
+		list[i] = unsorted[e.index]
 	}
 }

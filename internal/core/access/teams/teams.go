@@ -69,7 +69,7 @@ func (o Owners) Equal(other Owners) bool {
 }
 
 // Stack returns the key of the stack that owns the object with a name, or "" if no known stack does.
-func (o Owners) Stack(name string) string { return stackname.OwnerAmongKeys(name, o.known.IsStack) }
+func (o Owners) Stack(name string) string { return stackname.OwnerAmongKeys(name, o.known.Stacks) }
 
 // Team returns the team that owns the object with a name, or nil.
 func (o Owners) Team(name string) *skepv1.Team { return o.TeamOfStack(o.Stack(name)) }
