@@ -224,7 +224,7 @@ func (m *Map) putForeign(id string, stored *api.Node) []Notice {
 		return nil
 	}
 	some, before := len(m.foreign) > 0, m.gossipers
-	if model.Foreign(stored.GetDescription()) {
+	if foreign {
 		m.foreign[id] = is
 	} else {
 		delete(m.foreign, id)
