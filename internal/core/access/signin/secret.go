@@ -11,7 +11,9 @@ import (
 )
 
 // clientSecret matches the characters that RFC 6749 allows in a secret.
-var clientSecret = regexp.MustCompile(`^[ -~]{1,1000}$`)
+var clientSecret = regexp.MustCompile(`^[ -~]+$`)
+
+const maxClientSecret = 1000
 
 // secrets declares the client secrets, by the name of their provider.
 func secrets() store.Collection[*skepv1.ProviderSecret] {
@@ -29,7 +31,7 @@ func SecretOf(s *store.Snapshot, p *skepv1.IdentityProvider) string {
 // CheckSecret validates a new secret of a provider's client. Its errors do not contain the secret.
 func CheckSecret(p *skepv1.IdentityProvider, secret string) error {
 	switch {
-	case !clientSecret.MatchString(secret):
+	case len(secret) > maxClientSecret || !clientSecret.MatchString(secret):
 		return model.Invalidf("provider %s: a client secret is one line of at most 1000 ASCII characters: give only the secret", p.GetName())
 	case secret[0] == '{' && secret[len(secret)-1] == '}':
 		return model.Invalidf("provider %s: the client secret is a JSON document: give only the value of its client_secret", p.GetName())
