@@ -178,7 +178,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-ui full-faults full-internet full-network full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-compat full-https full-workloads full-storage full-recovery full-ageing full-examples full-install full-guide full-ui full-faults full-internet full-network full-kernel \
 	full-git full-sso full-theft full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -226,7 +226,10 @@ full-examples: deps-full-storage e2e-programs ## the examples webapp, wordpress,
 	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^Test($(EXAMPLE_TESTS))$$)' ./e2e/storage
 
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages, go install, and the README of examples/shop (root)
-	SKEP_FULL=1 $(E2ETEST) ./e2e/install
+	SKEP_FULL=1 $(E2ETEST) -skip '^TestGuide$$' ./e2e/install
+
+full-guide: deps-e2e e2e-programs ## every command of the guide and the README, on a laptop and three servers (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestGuide$$' ./e2e/install
 
 full-hosts: deps-full-hosts e2e-programs ## installation, an interrupted upgrade and failover on imitations of rented and home servers (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts

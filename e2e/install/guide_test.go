@@ -49,6 +49,7 @@ unset SKEP_HOST; mkdir ~/readme; cd ~/readme
 //
 // With SKEP_GUIDE_HOSTS=DURATION, it only provides the empty hosts for that long, for a person to follow the guide.
 func TestGuide(t *testing.T) {
+	harness.SkipUnlessFull(t)
 	needPackageTools(t)
 	if _, err := exec.LookPath("weed"); err != nil {
 		t.Skip("needs SeaweedFS from conda-forge")
