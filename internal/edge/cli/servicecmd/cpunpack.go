@@ -10,13 +10,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	archive "github.com/moby/go-archive"
 )
 
 // copyBufferBytes is the size of the buffers of a copy.
 const copyBufferBytes = 256 << 10
+
+// stagingPrefix begins the names of what a download has not yet put in place.
+const stagingPrefix = ".skep-cp-"
 
 // unpackComplete unpacks a downloaded archive to a local path. It receives everything into a temporary directory first,
 // and then renames the files, so that an interruption leaves each file either old or complete.
@@ -40,7 +42,7 @@ func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error
 		return err
 	}
 	defer renamed.Close() //nolint:errcheck // only read
-	staging, err := os.MkdirTemp(dir, ".skep-cp-")
+	staging, err := os.MkdirTemp(dir, stagingPrefix)
 	if err != nil {
 		return err
 	}
@@ -52,48 +54,6 @@ func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error
 		return err
 	}
 	return moveEntries(staging, dir)
-}
-
-// moveEntries moves the content of a directory into another one. It replaces files, and merges directories.
-func moveEntries(from, to string) error {
-	entries, err := os.ReadDir(from)
-	if err != nil {
-		return err
-	}
-	for _, entry := range entries {
-		if err := moveEntry(entry, filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func moveEntry(entry fs.DirEntry, from, to string) error {
-	old, err := os.Lstat(to)
-	exists := err == nil
-	switch {
-	case exists && old.IsDir() && !entry.IsDir():
-		return fmt.Errorf("%s is a directory, but its source is not: remove it, or choose another destination", to)
-	case exists && !old.IsDir() && entry.IsDir():
-		return fmt.Errorf("%s is not a directory, but its source is: remove it, or choose another destination", to)
-	case !entry.IsDir():
-		return os.Rename(from, to)
-	}
-	info, err := entry.Info()
-	if err != nil {
-		return err
-	}
-	if err := os.Chmod(from, 0o700); err != nil { //nolint:gosec // moving a directory or its entries needs these rights
-		return err
-	}
-	move := os.Rename
-	if exists {
-		move = moveEntries
-	}
-	if err := move(from, to); err != nil {
-		return err
-	}
-	return errors.Join(os.Chmod(to, info.Mode()), os.Chtimes(to, time.Time{}, info.ModTime()))
 }
 
 func isDirectory(path string) bool {
