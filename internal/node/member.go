@@ -185,7 +185,7 @@ func (m *member) run(ctx context.Context) error {
 // runAgent runs the node's tasks. Nothing else in a member waits for the container runtime.
 func (m *member) runAgent(ctx context.Context) error {
 	if m.cfg.History != nil {
-		m.cfg.History.Unseal(m.taskKeys.TaskKeys)
+		m.taskKeys.historyNeedsOld = !m.cfg.History.Unseal(m.taskKeys.TaskKeys)
 	}
 	if engine, ok := m.cfg.Engine.(runtime.Sealer); ok {
 		if err := m.taskKeys.unseal(ctx, engine); err != nil {

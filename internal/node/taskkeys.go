@@ -8,12 +8,12 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// taskKeys are the keys that the agent and the engine share. The agent discards the older ones, which must wait for a
-// later start if the engine still needs them.
+// taskKeys are the keys that the agent, the engine and the usage history share. The agent discards the older ones, which
+// must wait for a later start if the others still need them.
 type taskKeys struct {
 	agent.Keys
 
-	engineNeedsOld bool // set before the agent runs
+	engineNeedsOld, historyNeedsOld bool // set before the agent runs
 }
 
 // unseal gives the keys to an engine.
@@ -28,7 +28,7 @@ func (k *taskKeys) unseal(ctx context.Context, engine runtime.Sealer) error {
 
 // ForgetOldTaskKey implements agent.Keys.
 func (k *taskKeys) ForgetOldTaskKey() error {
-	if k.engineNeedsOld {
+	if k.engineNeedsOld || k.historyNeedsOld {
 		return nil
 	}
 	return k.Keys.ForgetOldTaskKey()

@@ -33,8 +33,9 @@ func (l *Log) Answer(ctx context.Context, q *skepv1.UsageHistoryQuery) (*skepv1.
 		if !s.overlaps(usagehistory.Minute(f.hour)) {
 			continue
 		}
+		data, _ := f.read() // what was read before an error is valid
 		var subjects []*totals
-		for record := range decodeRecords(f.read(), keys) {
+		for record := range decodeRecords(data, keys) {
 			subjects = s.add(record, subjects)
 		}
 		s.add(current, nil) // after the newest file, which may have a part of the same minute

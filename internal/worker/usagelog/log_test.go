@@ -184,8 +184,8 @@ func TestHistoryNeedsTheKey(t *testing.T) {
 		}
 		files, _ := storedFiles(dir)
 		for _, f := range files {
-			if bytes.Contains(f.read(), []byte(web.Service)) {
-				t.Errorf("%s has the name of the service", f.path)
+			if data, err := f.read(); err != nil || bytes.Contains(data, []byte(web.Service)) {
+				t.Errorf("%s has the name of the service: %v", f.path, err)
 			}
 		}
 	})
@@ -231,6 +231,9 @@ func TestFullDiskLosesItsMinutes(t *testing.T) {
 		fill(l, 1)
 		if os.WriteFile(disk+"/filler", make([]byte, 1<<20), 0o600) == nil {
 			t.Fatal("the disk is not full")
+		}
+		if l.Unseal(keysNamed("second", "first")) {
+			t.Error("the old key would be discarded")
 		}
 		fill(l, 2, 3)
 		if err := os.Remove(disk + "/filler"); err != nil {

@@ -20,19 +20,21 @@ const lengthBytes = 4
 type Keys func() ([][]byte, error)
 
 // Unseal supplies the keys, without which nothing is written or read: the names of services and routes belong to the
-// swarm, which may be locked. When it returns, the older keys can be discarded.
-func (l *Log) Unseal(keys Keys) {
+// swarm, which may be locked. It reports whether the older keys can be discarded.
+func (l *Log) Unseal(keys Keys) (isResealed bool) {
 	l.disk.Lock()
 	defer l.disk.Unlock()
 	l.closeFile() // the node may have joined another swarm
 	l.keys = keys
 	current := l.currentKeys()
 	if len(current) < 2 {
-		return
+		return true
 	}
-	if err := reseal(l.dir, current); err != nil {
-		l.log.Warn("a part of the usage history is lost, because it was not encrypted with the new key", slog.Any("error", err))
+	err := reseal(l.dir, current)
+	if err != nil {
+		l.log.Warn("the usage history keeps its old key until the next start", slog.Any("error", err))
 	}
+	return err == nil
 }
 
 // currentKeys returns no keys while the node is locked or outside a swarm. Callers hold disk.
@@ -54,14 +56,18 @@ func reseal(dir string, keys [][]byte) error {
 		return err
 	}
 	for _, f := range files {
+		old, err := f.read()
+		if err != nil {
+			return err
+		}
 		var data []byte
-		for record := range decodeRecords(f.read(), keys) {
+		for record := range decodeRecords(old, keys) {
 			data, err = appendRecord(data, record, keys[0])
 			if err != nil {
 				return err
 			}
 		}
-		if err := atomicfile.WriteNoSync(f.path, data, 0o600); err != nil {
+		if err := atomicfile.Write(f.path, data, 0o600); err != nil {
 			return err
 		}
 	}
@@ -69,12 +75,12 @@ func reseal(dir string, keys [][]byte) error {
 }
 
 // read returns the content that the file had when it was listed, as far as it is readable.
-func (f storedFile) read() []byte {
+func (f storedFile) read() ([]byte, error) {
 	if f.size > MaxBytes {
-		return nil
+		return nil, nil
 	}
-	data, _ := os.ReadFile(f.path) // what was read before an error is valid
-	return data[:min(int64(len(data)), f.size)]
+	data, err := os.ReadFile(f.path)
+	return data[:min(int64(len(data)), f.size)], err
 }
 
 // appendRecord appends an encrypted record to the content of a file.
