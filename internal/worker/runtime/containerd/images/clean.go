@@ -126,7 +126,7 @@ func (s *Store) removeIfUnchanged(ctx context.Context, listed *namedImage) (remo
 		if n.updated.After(listed.updated) || len(s.cfg.Users()[n.ID]) > 0 {
 			return nil, nil
 		}
-		removed, err = s.RemoveImage(ctx, n.ID, true)
+		removed, err = s.remove(s.ns(ctx), n, nil, n.ID, true)
 	}
 	if kind := model.KindOf(err); kind == model.NotFound || kind == model.Conflict {
 		return nil, nil

@@ -28,7 +28,11 @@ func (s *Store) RemoveImage(ctx context.Context, ref string, force bool) ([]imag
 	if err != nil {
 		return nil, err
 	}
-	users := s.cfg.Users()[n.ID]
+	return s.remove(ctx, n, s.cfg.Users()[n.ID], ref, force)
+}
+
+// remove removes the names that ref stands for from an image with some containers.
+func (s *Store) remove(ctx context.Context, n *namedImage, users []User, ref string, force bool) ([]image.DeleteResponse, error) {
 	wanted := n.names
 	byName := false
 	if built := n.targets[digest.Digest("sha256:"+strings.TrimPrefix(ref, "sha256:"))]; built != nil {
