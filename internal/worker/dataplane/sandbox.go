@@ -187,13 +187,14 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 			errs = append(errs, err)
 		}
 	}
-	isFirstPlan := s.balancer.balances == nil
 	s.balancer.plan(balances, s.dns.Ports())
-	errs = append(errs, s.balancer.ensure(ns, x, fmt.Sprintf("container %.12s", s.id)))
-	if isFirstPlan && len(s.Overlays) > 0 { // after the rules, which load conntrack
-		errs = append(errs, kernel.Within(ns, kernel.ForgetResetFlows))
+	err = s.balancer.ensure(ns, x, fmt.Sprintf("container %.12s", s.id))
+	keepsResetFlows := len(s.Overlays) > 0 && !s.balancer.forgetsResetFlows
+	if err == nil && x.Repair && keepsResetFlows { // after the rules, which load conntrack
+		err = kernel.Within(ns, kernel.ForgetResetFlows)
+		s.balancer.forgetsResetFlows = err == nil
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, err)...)
 }
 
 // balancesIn returns the balances in list that belong to one network of a sandbox, as the sandbox sees them.

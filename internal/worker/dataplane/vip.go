@@ -118,6 +118,8 @@ type balancer struct {
 	updated bool
 	// slotsKnown is set once the order of the backends is that of the kernel.
 	slotsKnown bool
+	// forgetsResetFlows is set once kernel.ForgetResetFlows has configured the sandbox.
+	forgetsResetFlows bool
 }
 
 // families returns the rulesets that the sandbox needs; the IPv6 one only once it has had an IPv6 VIP.
