@@ -228,7 +228,7 @@ func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup,
 	}
 	if len(l.GetBackups()) == 0 && !l.lost && transfers.Record(l.state, l.GetSlot()) != nil {
 		name := volumes.SlotName(l.GetSlot())
-		other := backups.LastKnown(l.state, transfers.Record(l.state, l.GetSlot()))
+		other := cmp.Or(backups.LastKnown(l.state, transfers.Record(l.state, l.GetSlot())))
 		if other != nil && volumes.SlotName(other.GetSlot()) != name {
 			return nil, model.Errorf(model.NotFound, "%s has no backups on the target, but its data was backed up as %s: name that instead",
 				name, volumes.SlotName(other.GetSlot()))

@@ -171,7 +171,8 @@ func (v *view) offerRestore(o *offer, r *skepv1.Remedy, isBest bool, offered map
 	if record == nil || offered[slot] {
 		return
 	}
-	good := backups.LastKnown(v.s, record).GetGood()
+	files, _ := backups.LastKnown(v.s, record)
+	good := files.GetGood()
 	if good == nil {
 		return
 	}

@@ -26,13 +26,9 @@ func statusesOf(s *store.Snapshot, slot volumes.Slot) []*skepv1.BackupStatus {
 	return slices.DeleteFunc(list, func(status *skepv1.BackupStatus) bool { return status.GetGood() == nil })
 }
 
-// LastKnown returns the status with the last good backup of a slot's data: the dump of its labels, or else the newest that
-// has one of its volumes, also under another or a former name. It is nil if the state knows no backup.
-func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.BackupStatus) {
-	own := Status(s, record)
-	if own.GetGood().GetDump() && (AllTarget(s) == nil || HasOwn(s, volumes.Service(s, record))) {
-		return own
-	}
+// LastKnown returns the statuses with the last good backup of a slot's files, and with its last dump, also under
+// another or a former name. Each is nil if the state knows none, or if the other one has replaced it.
+func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (files, dump *skepv1.BackupStatus) {
 	var candidates []*skepv1.BackupStatus
 	for _, other := range sharers(volumes.List(s, ""), record) {
 		candidates = append(candidates, Status(s, other))
@@ -46,9 +42,32 @@ func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.Back
 		}
 	}
 	for _, status := range append(candidates, statusesOf(s, record)...) { // its own win a tie
-		if good := status.GetGood(); good != nil && !good.GetStartedAt().AsTime().Before(last.GetGood().GetStartedAt().AsTime()) {
-			last = status
+		switch good := status.GetGood(); {
+		case good.GetDump():
+			dump = later(dump, status)
+		case good != nil:
+			files = later(files, status)
 		}
 	}
-	return last
+	dumps := selectionOf(volumes.Service(s, record).GetSpec(), AllTarget(s)).dumps()
+	if own := Status(s, record); dumps && own.GetGood().GetDump() { // not that of a service which shares its volume
+		dump = own
+	}
+	isMissing := func(v *skepv1.LocalVolume) bool { return !Contains(files.GetGood(), v.GetName()) }
+	switch {
+	case files == nil || dump == nil:
+	case !dumps && later(dump, files) == files:
+		dump = nil
+	case slices.ContainsFunc(record.GetCurrent().GetVolumes(), isMissing): // as if a label excludes the database's files
+		files = nil
+	}
+	return files, dump
+}
+
+// later returns the status with the later good backup, or b after a tie. a may be nil.
+func later(a, b *skepv1.BackupStatus) *skepv1.BackupStatus {
+	if b.GetGood().GetStartedAt().AsTime().Before(a.GetGood().GetStartedAt().AsTime()) {
+		return a
+	}
+	return b
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/storage/transfers"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
@@ -93,6 +94,70 @@ func TestAdviceOnBackups(t *testing.T) {
 		}
 		if !strings.Contains(text, c.want) || strings.Contains(text, c.not) {
 			t.Errorf("%s: want %q and not %q in:\n%s", name, c.want, c.not, text)
+		}
+	}
+}
+
+// TestAdviceLeadsToNewestData loses the node of a volume that was moved there from n1 at second 20.
+func TestAdviceLeadsToNewestData(t *testing.T) {
+	slot := &skepv1.Slot{Service: "web", Slot: 1}
+	for name, c := range map[string]struct {
+		dumps, lacksVolume bool
+		dumpAt, filesAt    int
+		want               string
+	}{
+		"the dumps have ended":         {dumpAt: 30, filesAt: 40, want: "RESTORE REVERT RELEASE"},
+		"no backup has followed yet":   {dumpAt: 40, filesAt: 30, want: "DUMP RESTORE REVERT"},
+		"newer files beside a dump":    {dumps: true, dumpAt: 30, filesAt: 40, want: "RESTORE DUMP REVERT"},
+		"older files beside a dump":    {dumps: true, dumpAt: 30, filesAt: 10, want: "DUMP REVERT RESTORE"},
+		"both are older than the move": {dumps: true, dumpAt: 10, filesAt: 5, want: "REVERT DUMP RESTORE"},
+		"only the dump has the volume": {dumps: true, lacksVolume: true, dumpAt: 30, filesAt: 40, want: "DUMP REVERT"},
+	} {
+		w := newWorld(t, func(spec *api.ServiceSpec) {
+			spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: "@daily"}
+			if c.dumps {
+				spec.Annotations.Labels[volumespec.BackupDumpLabel] = "pg_dump"
+			}
+			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
+		})
+		w.node(0, "n1", func(n *api.Node) {
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}}
+		})
+		dump := &skepv1.BackupResult{StartedAt: timestamppb.New(at(c.dumpAt)), Dump: true}
+		files := &skepv1.BackupResult{StartedAt: timestamppb.New(at(c.filesAt)), Volumes: []string{"data"}}
+		if c.lacksVolume {
+			files.Volumes, files.Directories = nil, []string{"/srv/config"}
+		}
+		tx := store.Begin(w.state, w.state.Index()+1, at(50))
+		err := errors.Join(
+			backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", All: true}),
+			oldslots.Put(tx, &skepv1.SlotVolumes{Service: "web", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+				NodeId: "gone", Hostname: "gone", Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "new"}},
+			}}),
+			transfers.Put(tx, rand.Reader, &skepv1.VolumeTransfer{
+				Id: "move", Kind: skepv1.VolumeTransfer_MOVE, Step: skepv1.VolumeTransfer_DONE, Slots: []*skepv1.Slot{slot}, Retained: true,
+				FromNodeId: "n1", From: "n1", ToNodeId: "gone", To: "gone", EndedAt: timestamppb.New(at(20)),
+				Volumes: []*skepv1.TransferredVolume{{Name: "data", OldId: "old", NewId: "new"}},
+			}),
+			backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slot, Target: "nas", Good: dump}),
+			backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slot, Target: "nas", Good: files, All: true}),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.state = tx.Commit(w.state.Index() + 1)
+		var got []string
+		for _, p := range evaluate(t, w.input(100), at(100)).GetDetails() {
+			for _, part := range append(p.GetConsequences(), p) {
+				for _, r := range part.GetRemedies() {
+					if action := r.GetSteps()[0].GetAction(); action != skepv1.RemedyStep_REJOIN_NODE {
+						got = append(got, action.String())
+					}
+				}
+			}
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: the remedies are %v, want %s", name, got, c.want)
 		}
 	}
 }

@@ -163,7 +163,7 @@ func ifNodeIsLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume, nodeID,
 				owner = resolved
 			}
 		}
-		return slices.Concat([]*skepv1.Remedy{back}, a.Recoveries(owner), []*skepv1.Remedy{a.GiveUp(record, owner)})
+		return append([]*skepv1.Remedy{back}, a.WithoutNode(record, owner)...)
 	}
 }
 

@@ -51,7 +51,11 @@ type dated struct {
 }
 
 // Recoveries returns the ways to replace the lost data of a slot with another copy, the newest first.
-func (a Advisor) Recoveries(record *skepv1.SlotVolumes) (list []*skepv1.Remedy) {
+func (a Advisor) Recoveries(record *skepv1.SlotVolumes) []*skepv1.Remedy {
+	return newestFirst(a.recoveries(record))
+}
+
+func (a Advisor) recoveries(record *skepv1.SlotVolumes) []dated {
 	failover, copiedAt := a.failover(record)
 	all := []dated{{failover, copiedAt}, a.revert(record)}
 	if restore := a.restore(record); failover == nil || restore.at.After(copiedAt) { // the command refuses an older backup
@@ -62,6 +66,10 @@ func (a Advisor) Recoveries(record *skepv1.SlotVolumes) (list []*skepv1.Remedy) 
 			all = append(all, dated{a.Recover(b), b.GetSeal().GetTime().AsTime()})
 		}
 	}
+	return all
+}
+
+func newestFirst(all []dated) (list []*skepv1.Remedy) {
 	slices.SortStableFunc(all, func(x, y dated) int { return y.at.Compare(x.at) })
 	for _, d := range all {
 		list = append(list, d.remedy)
@@ -69,19 +77,25 @@ func (a Advisor) Recoveries(record *skepv1.SlotVolumes) (list []*skepv1.Remedy) 
 	return list
 }
 
-// GiveUp lets a slot start without its lost data. owner is the slot whose backups would have that.
-func (a Advisor) GiveUp(slot volumes.Slot, owner *skepv1.SlotVolumes) *skepv1.Remedy {
-	known := backups.LastKnown(a.s, owner)
-	if known == nil {
-		return a.Release(slot, a.noBackupKnown(owner))
+// WithoutNode returns the ways to start a slot without the node of its data: with another copy or a dump, the newest
+// first, or else empty. owner is the slot whose backups would have that data.
+func (a Advisor) WithoutNode(slot volumes.Slot, owner *skepv1.SlotVolumes) []*skepv1.Remedy {
+	switch files, dump := backups.LastKnown(a.s, owner); {
+	case dump != nil:
+		return newestFirst(append(a.recoveries(owner), a.load(slot, dump)))
+	case files != nil:
+		return append(a.Recoveries(owner), a.Release(slot, ""))
 	}
-	if !known.GetGood().GetDump() {
-		return a.Release(slot, "")
-	}
+	return append(a.Recoveries(owner), a.Release(slot, a.noBackupKnown(owner)))
+}
+
+// load lets a slot start empty, so that the user can load the dump of a status.
+func (a Advisor) load(slot volumes.Slot, known *skepv1.BackupStatus) dated {
+	at := known.GetGood().GetStartedAt().AsTime()
 	dump := []steps{{onSlot(skepv1.RemedyStep_DUMP, known.GetSlot())}}
 	release := orIgnoringStandby(onSlot(skepv1.RemedyStep_RELEASE, slot))
-	return a.first("use the last dump"+a.ofFormerService(known, slot), "Then load the file with the database's own tool",
-		product(a.unblocking(slot), dump, release)...)
+	effect := "Then load the file with the database's own tool. It is from " + at.Format(time.RFC3339)
+	return dated{a.first("use the last dump"+a.ofFormerService(known, slot), effect, product(a.unblocking(slot), dump, release)...), at}
 }
 
 // noBackupKnown says that the state has no backup of a slot. The target may still have one that is newer than a restored
@@ -151,10 +165,10 @@ func withOnePowerOff(sequence steps) (list steps) {
 	return list
 }
 
-// restore restores the last backup of a slot's data.
+// restore restores the last backup of a slot's files.
 func (a Advisor) restore(record *skepv1.SlotVolumes) dated {
-	known := backups.LastKnown(a.s, record)
-	if known == nil || known.GetGood().GetDump() {
+	known, _ := backups.LastKnown(a.s, record)
+	if known == nil {
 		return dated{}
 	}
 	at, source := known.GetGood().GetStartedAt().AsTime(), known.GetSlot()
