@@ -210,7 +210,7 @@ type stackTrial struct {
 	asked []*api.ServiceSpec
 	// inactive are the services that the files define in profiles that are not active.
 	inactive []string
-	// reruns is the result of reruns.Of, once that is needed.
+	// reruns is the result of reruns.Due, once that is needed.
 	reruns map[string]string
 	// id is an HMAC of the request and the state that it would change. It is keyed with a swarm secret,
 	// so that it cannot be used to guess the stack's secrets.
@@ -409,7 +409,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec())
 	if step.GetUnchanged() && t.stack != "" {
 		if t.reruns == nil {
-			t.reruns = reruns.Of(t.before, t.stack)
+			t.reruns = reruns.Due(t.before, t.stack, t.asked)
 		}
 		switch r, why := rollout.CurrentOf(t.before, old), t.reruns[name]; {
 		case t.rollback: // which neither runs a job that it keeps, nor leaves a rollout paused

@@ -1,6 +1,7 @@
 package releases_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -24,10 +25,12 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/status/notify"
+	"github.com/skep-dev/skep/internal/core/storage/volumeops"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
 
 // shop is a stack with the services web and worker, which each have a secret for the variable PW, the job migrate and the
@@ -389,6 +392,83 @@ func TestMigrationRunsAgain(t *testing.T) {
 		if got != c.want || isProblem != c.isProblem {
 			t.Errorf("%s, then %q: got %q, and a problem: %t", c.commands, c.restores, got, isProblem)
 		}
+	}
+}
+
+func TestMigrationRunsOnNewVolume(t *testing.T) {
+	const why = "a service that it depends on has a new volume"
+	mount := func(source string) *api.Mount {
+		return &api.Mount{Type: api.Mount_VOLUME, Source: source, Target: "/" + source}
+	}
+	for name, c := range map[string]struct {
+		service string
+		mounts  []*api.Mount
+		want    string
+	}{
+		"it is renamed":             {"db", []*api.Mount{mount("new")}, why},
+		"it stays":                  {"db", []*api.Mount{mount("old")}, ""},
+		"another is added":          {"db", []*api.Mount{mount("old"), mount("logs")}, ""},
+		"it is of no dependency":    {"web", []*api.Mount{mount("new")}, ""},
+		"the service is new too":    {"pg", []*api.Mount{mount("new")}, why},
+		"only the service is new":   {"pg", []*api.Mount{mount("old")}, ""},
+		"the dependency is further": {"worker", []*api.Mount{mount("new")}, why},
+	} {
+		s := newShop(t)
+		s.check(s.play("volume=old"))
+		s.write(func(tx *store.Tx) error {
+			return core.EditHistory(tx, rand.Reader, "shop", func(h *skepv1.DeploymentHistory) {
+				h.Dependencies = []*skepv1.ServiceDependencies{
+					{Service: "shop_web", DependsOn: []string{"shop_migrate"}},
+					{Service: "shop_migrate", DependsOn: []string{"shop_db", "shop_pg"}},
+					{Service: "shop_db", DependsOn: []string{"shop_worker"}},
+				}
+			})
+		})
+		spec := model.Clone(cmp.Or(s.service(c.service), s.service("db")).GetSpec())
+		spec.Annotations.Name, spec.GetTask().GetContainer().Mounts = "shop_"+c.service, c.mounts
+		plan, err := releases.NewPlans(s.ops).PlanStack(s.ctx,
+			&skepv1.PlanStackRequest{Stack: "shop", Services: fixture.Encoded(t, s.service("migrate").GetSpec(), spec)})
+		s.check(err)
+		if got := strings.TrimPrefix(plan.GetSteps()[0].GetNote(), "it is unchanged, but runs again, because "); got != c.want {
+			t.Errorf("%s: the plan notes %q", name, got)
+		}
+		if s.service(c.service) == nil {
+			_, err = s.ops.CreateService(s.ctx, &api.CreateServiceRequest{Spec: spec})
+			s.check(err)
+		} else {
+			s.edit(c.service, func(have *api.ServiceSpec) { have.GetTask().GetContainer().Mounts = c.mounts })
+		}
+		s.settle()
+		state := s.state.View()
+		isRestored := reruns.WasRestored(state, s.service("migrate")) || len(reruns.MissingIn(state, "shop")) > 0
+		if got := reruns.Of(state, "shop")["shop_migrate"]; got != c.want || isRestored {
+			t.Errorf("%s: got %q, and it counts as a restore: %t", name, got, isRestored)
+		}
+		s.edit("migrate", func(spec *api.ServiceSpec) { spec.Task.ForceUpdate++ })
+		if due := reruns.Of(s.state.View(), "shop"); len(due) > 0 {
+			t.Errorf("%s: after its run, it is still due: %v", name, due)
+		}
+	}
+}
+
+func TestMigrationRunsAfterRelease(t *testing.T) {
+	s := newShop(t)
+	s.check(s.play("volume=data"))
+	s.write(func(tx *store.Tx) error {
+		lost := &skepv1.VolumeCopy{NodeId: "gone", Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}}}
+		return errors.Join(oldslots.Put(tx, &skepv1.SlotVolumes{Service: "shop_db", Slot: 1, Stay: true, Current: lost}),
+			core.EditHistory(tx, rand.Reader, "shop", func(h *skepv1.DeploymentHistory) {
+				h.Dependencies = []*skepv1.ServiceDependencies{
+					{Service: "shop_web", DependsOn: []string{"shop_migrate"}}, {Service: "shop_migrate", DependsOn: []string{"shop_db"}},
+				}
+			}))
+	})
+	s.write(func(tx *store.Tx) error {
+		_, err := volumeops.Command{Tx: tx, Random: rand.Reader}.Release(&skepv1.SlotSelector{Service: "shop_db"})
+		return err
+	})
+	if reruns.Of(s.state.View(), "shop")["shop_migrate"] == "" {
+		t.Error("the migration does not run on the empty volume")
 	}
 }
 

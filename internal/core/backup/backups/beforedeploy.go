@@ -43,7 +43,11 @@ func BeforeDeploy(s *store.Snapshot, stack string, list []Deployed) (_ *skepv1.D
 			labeled[a.GetName()] = AsksBeforeDeploy(a.GetLabels())
 		}
 	}
-	c, due := new(skepv1.DataChange), reruns.Of(s, stack)
+	var specs []*api.ServiceSpec
+	for _, d := range list {
+		specs = append(specs, d.Spec)
+	}
+	c, due := new(skepv1.DataChange), reruns.Due(s, stack, specs)
 	for _, d := range list {
 		name := d.Spec.GetAnnotations().GetName()
 		now, _ := s.Named(model.Services, name).(*api.Service)

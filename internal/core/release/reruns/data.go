@@ -65,7 +65,7 @@ func affectedBy(s *store.Snapshot, t *skepv1.VolumeTransfer) (list []*api.Servic
 func ownsData(s *store.Snapshot, migration *api.Service, services []*api.Service) bool {
 	var sources []string
 	for _, name := range deployments.DependenciesOf(s, stackOf(migration)).Needs(model.NameOf(migration)) {
-		sources = append(sources, writtenBy(s.Service(s.IDByName(model.Services, name)))...)
+		sources = append(sources, writtenBy(s.Service(s.IDByName(model.Services, name)).GetSpec())...)
 	}
 	return slices.ContainsFunc(services, func(service *api.Service) bool {
 		if len(sources) == 0 {
@@ -77,9 +77,9 @@ func ownsData(s *store.Snapshot, migration *api.Service, services []*api.Service
 	})
 }
 
-// writtenBy returns the volumes and directories that a service, which may be nil, writes to.
-func writtenBy(service *api.Service) (sources []string) {
-	for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
+// writtenBy returns the volumes and directories that a spec, which may be nil, writes to.
+func writtenBy(spec *api.ServiceSpec) (sources []string) {
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		if volumespec.PersistsWrites(m) && !strings.HasSuffix(m.GetSource(), ".sock") {
 			sources = append(sources, m.GetSource())
 		}
@@ -135,7 +135,8 @@ func noteRevert(r *skepv1.ReplacedData, t *skepv1.VolumeTransfer) bool {
 // oldestData returns the transfer in a record that has brought back the oldest data and is not reverted, or nil.
 func oldestData(r *skepv1.ReplacedData) (oldest *skepv1.ReplacedData_Transfer) {
 	for _, t := range r.GetTransfers() {
-		if !t.GetReverted() && (oldest == nil || t.GetDataTime().AsTime().Before(oldest.GetDataTime().AsTime())) {
+		isInEffect := !t.GetReverted() && !isNewVolume(t)
+		if isInEffect && (oldest == nil || t.GetDataTime().AsTime().Before(oldest.GetDataTime().AsTime())) {
 			oldest = t
 		}
 	}

@@ -2,8 +2,9 @@
 // on, and while its release stays.
 //
 // A migration is a job without a schedule, or a service that runs once, on which another service depends. The next
-// deployment runs it again after a rollback has kept it, and after a transfer has brought back data from before its run.
-// The marks are stored beside the summaries of the stack's deployments, and any new run of the migration clears them.
+// deployment runs it again after a rollback has kept it, after a transfer has brought back data from before its run,
+// and after a service that it depends on has got a new volume. The marks are stored beside the summaries of the
+// stack's deployments, and any new run of the migration clears them.
 package reruns
 
 import (
@@ -31,8 +32,11 @@ func Of(s *store.Snapshot, stack string) map[string]string {
 		reasons[name] = "a rollback has kept it"
 	}
 	for _, replaced := range h.GetReplacedData() {
-		if oldestData(replaced) != nil {
+		switch {
+		case oldestData(replaced) != nil:
 			reasons[replaced.GetMigration()] = "its data is from before its last run"
+		case slices.ContainsFunc(replaced.GetTransfers(), isNewVolume):
+			reasons[replaced.GetMigration()] = newVolumeReason
 		}
 	}
 	if len(reasons) == 0 {
@@ -82,6 +86,11 @@ func Record(tx *store.Tx, random io.Reader) error {
 		old, _ := e.Old.(*api.Service)
 		updated, _ := e.New.(*api.Service)
 		service := cmp.Or(updated, old)
+		if stackOf(updated) != "" && getsNewVolume(tx.Snapshot(), stackOf(updated), old.GetSpec(), updated.GetSpec()) {
+			if err := NoteNewVolume(tx, random, updated); err != nil {
+				return err
+			}
+		}
 		switch {
 		case stackOf(service) == "", !beginsRun(old, updated):
 		case workload.RunsToCompletion(service.GetSpec()):

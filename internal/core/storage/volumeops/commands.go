@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
 	"github.com/skep-dev/skep/internal/core/storage/standby"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
@@ -103,7 +104,12 @@ func (c Command) Release(selector *skepv1.SlotSelector) (r Result, err error) {
 			return slot.GetCurrent().GetNodeId() == nodeID
 		})
 	}
-	return r, c.unscoped(func() error { return hostdirs.Release(c.Tx, c.Random, service, nodeID, isPinned) })
+	return r, c.unscoped(func() error {
+		if err := reruns.NoteNewVolume(c.Tx, c.Random, volumes.Service(c.Tx.Snapshot(), r.Before[0])); err != nil {
+			return err
+		}
+		return hostdirs.Release(c.Tx, c.Random, service, nodeID, isPinned)
+	})
 }
 
 func (c Command) release(slot *skepv1.SlotVolumes) error {
