@@ -248,6 +248,10 @@ func TestRollbackPlan(t *testing.T) {
 		{"only a restart", "restart; rollback shop", "1a 1a 1 1", unchanged},
 		{"only a restart that is paused", "restart web; rollback shop", "1a 1a 1 1", ""},
 		{"a second rollback changes nothing", "web=2; web=3; rollback shop; rollback shop", "2a 1a 1 1", "as in `skep rollback shop 1`"},
+		{
+			"its example is not what runs", "web=2 migrate=2; web=3 migrate=3; rollback shop; rollback shop", "2a 1a 3 1",
+			"as in `skep rollback shop 1`",
+		},
 		{"a number undoes it", "web=2; rollback shop; rollback shop 2", "2a 1a 1 1", ""},
 		{"the last release that worked stays", "web=2" + strings.Repeat("; web=3 !web; web=4 !web", 8) + "; rollback shop", "2a 1a 1 1", ""},
 		{"also for its service", "web=2" + strings.Repeat("; web=3 !web; web=4 !web", 8) + "; rollback shop_web", "2a 1a 1 1", ""},

@@ -143,8 +143,8 @@ func (sc *scope) checkNotRepeated() error {
 		return nil
 	}
 	text := sc.subject() + " has already been rolled back, so nothing was changed: name a revision from `skep history " + sc.name() + "`"
-	if at, d := sc.next(sc.current + 1); d == otherSpecs {
-		text += ", as in `" + Advice{Name: sc.name(), Revision: sc.list[at].Number}.Command() + "`"
+	if command := Advise(sc.s, Request{Stack: sc.Stack, Service: sc.Service}).Command(); command != "" {
+		text += ", as in `" + command + "`"
 	}
 	return model.Errorf(model.Precondition, "%s", text)
 }
