@@ -135,7 +135,7 @@ type Deployment struct {
 	// lookups holds the results of reads, by objectKey.
 	lookups sync.Map
 	// newSecrets are the secrets that got a new value.
-	newSecrets []string
+	newSecrets []storedFile
 	// warned are the warnings that were reported. The plan and the update return many of the same.
 	warned []warning.Warning
 	// muted are the texts of the plan's warnings that do not apply, and that the update returns again.

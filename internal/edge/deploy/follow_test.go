@@ -34,7 +34,8 @@ func following(timeout time.Duration, respond func(at time.Duration) (*skepv1.Ge
 	}))
 	show := func(lines []string) { fmt.Fprintln(out, strings.Join(lines, "; ")) }
 	p := New(nil, skep, &compose.Stack{Name: "shop"}, Options{Out: out, Err: out, Timeout: timeout, NewProgress: func() Progress { return show }})
-	p.newSecrets, p.follower = []string{"key"}, p.newFollower(&skepv1.StartDeploymentResponse{SummaryId: "own"})
+	p.newSecrets = []storedFile{storedFile{}.named("secret", "key")}
+	p.follower = p.newFollower(&skepv1.StartDeploymentResponse{SummaryId: "own"})
 	return p, out
 }
 

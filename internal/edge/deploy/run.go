@@ -33,7 +33,7 @@ func (p *Deployment) Start(ctx context.Context) error { return p.run(ctx, "", fa
 
 // Wait waits for the verdict of a deployment that has been started.
 func (p *Deployment) Wait(ctx context.Context) error {
-	return p.afterNewSecrets(p.follower.follow(ctx, true))
+	return p.afterNewSecrets(ctx, p.follower.follow(ctx, true))
 }
 
 func (p *Deployment) run(ctx context.Context, planID string, awaitsVerdict bool) error {
@@ -55,7 +55,7 @@ func (p *Deployment) run(ctx context.Context, planID string, awaitsVerdict bool)
 		// The user sees the failure, so status need not report it.
 		_, _ = p.skep.CancelDeploymentByID(ctx, p.stack.Name, started.GetId())
 	}
-	return p.afterNewSecrets(err)
+	return p.afterNewSecrets(ctx, err)
 }
 
 func (p *Deployment) newFollower(started *skepv1.StartDeploymentResponse) *follower {

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
+	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -48,11 +51,11 @@ func (p *Deployment) files(ctx context.Context) error {
 			p.report("updated %s %s to version %s", f.kind, f.name, f.version)
 		}
 		if f.updated && f.kind == "secret" {
-			p.newSecrets = append(p.newSecrets, f.name)
+			p.newSecrets = append(p.newSecrets, f)
 		}
 	}
 	if failure != nil {
-		return p.afterNewSecrets(failure)
+		return p.afterNewSecrets(ctx, failure)
 	}
 	for _, s := range p.stack.Services {
 		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Secrets {
@@ -72,6 +75,9 @@ type storedFile struct {
 	id, version      string
 	created, updated bool
 	err              error
+	// value is that of an updated secret, and formerAt is when its former value was stored.
+	value    string
+	formerAt time.Time
 }
 
 func (f storedFile) named(kind, name string) storedFile {
@@ -136,6 +142,7 @@ func (p *Deployment) secret(ctx context.Context, s compose.Secret) storedFile {
 	return storedFile{
 		id: now.Secret.ID, updated: now.Secret.ID != have.Secret.ID,
 		version: now.Secret.Spec.Labels[secretspec.SecretVersionLabel],
+		value:   string(s.Spec.Data), formerAt: have.Secret.CreatedAt,
 	}
 }
 
@@ -174,15 +181,38 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 }
 
 // afterNewSecrets adds to the error of a deployment which secrets it has changed. A timeout says nothing about them.
-func (p *Deployment) afterNewSecrets(err error) error {
+func (p *Deployment) afterNewSecrets(ctx context.Context, err error) error {
 	if err == nil || len(p.newSecrets) == 0 || StateOf(err) == deployments.TimedOut {
 		return err
 	}
-	if StateOf(err) == deployments.Refused {
-		return fmt.Errorf("%w\nthe new value of %s is stored, but no service has it yet", err, strings.Join(p.newSecrets, ", "))
+	var names []string
+	for _, f := range p.newSecrets {
+		names = append(names, f.name)
 	}
-	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file or variable, and deploy again",
-		err, strings.Join(p.newSecrets, ", "))
+	if StateOf(err) == deployments.Refused {
+		return fmt.Errorf("%w\nthe new value of %s is stored, but no service has it yet", err, strings.Join(names, ", "))
+	}
+	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, %s, and deploy again",
+		err, strings.Join(names, ", "), p.restoreAdvice(ctx))
+}
+
+// restoreAdvice says how to get the former values of the new secrets back.
+func (p *Deployment) restoreAdvice(ctx context.Context) string {
+	const byHand = "restore the file or variable"
+	list, err := p.skep.ListVariablesForDeployment(ctx, p.stack.Name)
+	if err != nil || len(list.GetStacks()) == 0 {
+		return byHand
+	}
+	var names []string
+	for _, f := range p.newSecrets {
+		changed := variables.ChangedIn(list.GetStacks()[0], f.value, f.formerAt)
+		if len(changed) == 0 {
+			return byHand
+		}
+		names = append(names, changed...)
+	}
+	slices.Sort(names)
+	return "run `" + variables.RollbackCommand(p.stack.Name, slices.Compact(names)) + "`"
 }
 
 // notUpdated is the error for a secret or config that the swarm does not update.

@@ -29,7 +29,7 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	}
 	started, err := p.skep.StartDeployment(ctx, p.stack.Name, req)
 	if err != nil {
-		return nil, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
+		return nil, p.afterNewSecrets(ctx, fmt.Errorf("start the deployment: %w", err))
 	}
 	if job := started.GetRunningJob(); job != "" {
 		return nil, postponedError{deployments.JobRunning, fmt.Errorf("service %s is running, and a deployment could interrupt it", job)}

@@ -160,3 +160,27 @@ func TestRunbookSkipsEarlierIncidents(t *testing.T) {
 	s.transfer(&skepv1.VolumeTransfer{Id: "t", Backup: &skepv1.BackupLocator{Snapshot: "before3", Time: timestamppb.Now()}})
 	s.wantParts(s.runbookOf(d), "has been restored", "skep rollback shop ")
 }
+
+// The restored data has the earlier password, so the last step must bring that back as the other advice does.
+func TestRunbookReturnsValues(t *testing.T) {
+	s := newShop(t)
+	s.check(s.play("web=2"))
+	run := &skepv1.Deployment{Id: "bad", Stack: "shop"}
+	backup := &skepv1.DeploymentBackup{Service: "shop_db", Slot: 1, Snapshot: "before", Time: timestamppb.Now()}
+	s.write(func(tx *store.Tx) error {
+		run.Started = timestamppb.New(tx.Now())
+		return core.AddDataChange(tx, rand.Reader, run,
+			&skepv1.DataChange{Migrations: []string{"shop_migrate"}, Backups: []*skepv1.DeploymentBackup{backup}, Begun: true})
+	})
+	s.deploy([]string{"PW=b", "migrate=2", "!migrate"})
+	d := &skepv1.DeploymentSummary{Id: "bad", Stack: "shop", DeploymentId: "bad"}
+	s.write(func(tx *store.Tx) error {
+		core.End(tx, d, core.Failed, "", nil)
+		return core.PutSummary(tx, rand.Reader, d)
+	})
+	const command = "skep rollback shop 2 --secrets"
+	s.wantParts(s.advice(), command)
+	s.wantParts(s.runbookOf(d), "skep volume restore", command)
+	s.check(s.play("scale 0"))
+	s.wantParts(s.runbookOf(d), "skep volume restore", command)
+}

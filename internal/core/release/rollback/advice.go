@@ -54,9 +54,8 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		if d == otherSpecs && plan.changesSpecs() {
 			return advice
 		}
-		withValues := *sc
-		withValues.Secrets, advice.Secrets = true, true
-		if sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).changesSpecs() {
+		if sc.valuesWouldReturn(at) {
+			advice.Secrets = true
 			return advice
 		}
 		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool {
@@ -67,6 +66,27 @@ func Advise(s *store.Snapshot, req Request) Advice {
 		}
 	}
 	return Advice{}
+}
+
+// valuesWouldReturn reports whether Request.Secrets would bring back values of a revision that deployments have
+// replaced.
+func (sc *scope) valuesWouldReturn(at int) bool {
+	withValues := *sc
+	withValues.Secrets = true
+	return sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).changesSpecs()
+}
+
+// needsValues reports whether Advise would add Secrets to a rollback to the request's Revision: nothing else would
+// return.
+func (sc *scope) needsValues() bool {
+	at := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == sc.Revision })
+	if at < 0 {
+		return false
+	}
+	unscaled := *sc
+	unscaled.KeepsReplicas = true // the writers may have been stopped since
+	returnsSpecs := unscaled.distanceOf(at) == otherSpecs && unscaled.plan(at).changesSpecs()
+	return !returnsSpecs && unscaled.valuesWouldReturn(at)
 }
 
 // AdviseAfterRegression returns the rollback of an unstable deployment. If later ones have changed the stack, only a

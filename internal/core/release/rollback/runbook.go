@@ -153,7 +153,8 @@ func runbook(s *store.Snapshot, stack string, series, earlier []*skepv1.DataChan
 		w.Steps = append(w.Steps, &skepv1.RunbookStep{Title: "load the dump with the database's own tool, as `skep volume dump --help` shows"})
 		w.Notes = append(w.Notes, "The swarm cannot tell whether you have already loaded the dump.")
 	}
-	if plan, err := For(s, sc.Request); len(stops) > 0 || err == nil && plan.Changes() || model.KindOf(err) == model.NotFound {
+	plan, err := For(s, Request{Stack: stack, Revision: revision, Secrets: sc.needsValues()})
+	if len(stops) > 0 || err == nil && plan.Changes() || model.KindOf(err) == model.NotFound {
 		w.Steps = append(w.Steps, sc.lastStep(series))
 	}
 	return w

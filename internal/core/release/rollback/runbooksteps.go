@@ -24,7 +24,7 @@ func (sc *scope) lastStep(series []*skepv1.DataChange) *skepv1.RunbookStep {
 	}
 	return &skepv1.RunbookStep{
 		Title:    "roll back, which starts the writers",
-		Commands: append(sc.startCommands(series), Advice{Name: sc.Stack, Revision: sc.Revision}.Command()),
+		Commands: append(sc.startCommands(series), Advice{Name: sc.Stack, Revision: sc.Revision, Secrets: sc.needsValues()}.Command()),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -39,9 +40,30 @@ func RestoreCommand(s *store.Snapshot, former *api.Secret) string {
 		return "skep secret rollback " + secretspec.FormerValueOf(former)
 	}
 	if names := o.changed(); len(names) > 0 {
-		return "skep env rollback " + o.stack + " " + strings.Join(names, " ")
+		return RollbackCommand(o.stack, names)
 	}
 	return ""
+}
+
+// RollbackCommand returns the command that gives some stored variables their previous values.
+func RollbackCommand(stack string, names []string) string {
+	return "skep env rollback " + stack + " " + strings.Join(names, " ")
+}
+
+// ChangedIn is ToRestore for a client, which cannot read the former value of a secret. It returns the variables that
+// have been set since that was stored, and that are the new value, or else a part of it.
+func ChangedIn(v *skepv1.StackVariables, value string, since time.Time) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(v.GetPrevious())) {
+		change, stored := v.GetChanges()[name], v.GetValues()[name]
+		switch {
+		case stored == "", change.GetRollback(), !change.GetAt().AsTime().After(since):
+		case stored == value:
+			return []string{name}
+		case strings.Contains(value, stored):
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // ToRestore returns the stored variables whose previous values would give a secret its former value again.
