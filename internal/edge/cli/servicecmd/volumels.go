@@ -37,13 +37,13 @@ driver follow; docker volume ls --cluster lists cluster volumes.`,
 			service := strings.Join(given, "")
 			return cmdutil.Show(c.Context(), a, func(api *skepclient.Client, ctx context.Context) (*skepv1.VolumeOverview, error) {
 				o, err := volumeOverview(ctx, api, service, a.Concurrency())
-				if service != "" && len(o.GetCopies())+len(o.GetPlaces()) == 0 {
+				if service != "" && len(o.GetCopies())+len(o.GetPlaces())+len(o.GetVolumes()) == 0 {
 					if all, allErr := volumeOverview(ctx, api, "", a.Concurrency()); allErr == nil && keepVolume(all, service) {
 						return all, nil
 					}
 				}
 				return o, err
-			}, func(o *skepv1.VolumeOverview) error { return printVolumes(a, o, service == "") })
+			}, func(o *skepv1.VolumeOverview) error { return printVolumes(a, o) })
 		},
 	}
 }
@@ -72,9 +72,11 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 	})
 	isOfService := func(p *skepv1.Place) bool { return strings.EqualFold(p.GetService(), service) }
 	refusal, isRefused := errors.AsType[*skepclient.Error](err)
-	hasOnlyDirectories := isRefused && refusal.StatusCode == http.StatusNotFound && slices.ContainsFunc(o.GetPlaces(), isOfService)
+	isMounted := func(v *skepv1.NodeVolume) bool { return mounts(o, service, v) }
+	hasData := slices.ContainsFunc(o.GetPlaces(), isOfService) || slices.ContainsFunc(o.GetVolumes(), isMounted)
+	lacksOnlyRecords := isRefused && refusal.StatusCode == http.StatusNotFound && hasData
 	switch {
-	case err != nil && !hasOnlyDirectories:
+	case err != nil && !lacksOnlyRecords:
 		return nil, err
 	case nodesErr != nil:
 		o.Warnings = []string{nodesErr.Error()}
@@ -85,7 +87,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 	}
 	if service != "" {
 		has := func(match func(*skepv1.SlotVolumes) bool) bool { return slices.ContainsFunc(o.GetSlots(), match) }
-		o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return !recorded(o, v) })
+		o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return !recorded(o, v) && !isMounted(v) })
 		o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool {
 			return !has(func(r *skepv1.SlotVolumes) bool { return transfers.Involves(t, r) })
 		})
@@ -93,11 +95,40 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 		o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
 			return !strings.EqualFold(b.GetSlot().GetService(), service) && !storesPlace(o, b)
 		})
+		return o, addCopiesOfOthers(ctx, api, o)
 	}
 	return o, nil
 }
 
-// keepVolume removes from an overview what does not concern a volume, and reports whether that has a recorded copy.
+// mounts reports whether a task of a service mounts a volume, or would on that node. The swarm records no copies for a
+// global service, nor of a volume with a driver.
+func mounts(o *skepv1.VolumeOverview, service string, v *skepv1.NodeVolume) bool {
+	isTask := func(slot string) bool {
+		name, _, _ := strings.Cut(slot, ".")
+		return strings.EqualFold(name, service)
+	}
+	isPlace := func(p *skepv1.Place) bool {
+		return strings.EqualFold(p.GetService(), service) && p.GetName() == v.GetName() && p.GetNodeId() == ""
+	}
+	return slices.ContainsFunc(v.GetTasks(), isTask) || slices.ContainsFunc(o.GetPlaces(), isPlace)
+}
+
+// addCopiesOfOthers adds the copies that the swarm has recorded for other services, if the overview has their volumes.
+func addCopiesOfOthers(ctx context.Context, api *skepclient.Client, o *skepv1.VolumeOverview) error {
+	unlisted := slices.DeleteFunc(slices.Clone(o.GetVolumes()), func(v *skepv1.NodeVolume) bool { return recorded(o, v) })
+	if len(unlisted) == 0 {
+		return nil
+	}
+	all, err := api.ListVolumes(ctx, "")
+	for _, c := range all.GetCopies() {
+		if slices.ContainsFunc(unlisted, func(v *skepv1.NodeVolume) bool { return isCopyOf(c, v) }) {
+			o.Copies = append(o.Copies, c)
+		}
+	}
+	return err
+}
+
+// keepVolume removes from an overview what does not concern a volume, and reports whether any of it remains.
 func keepVolume(o *skepv1.VolumeOverview, name string) bool {
 	o.Copies = slices.DeleteFunc(o.Copies, func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
 	o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return v.GetName() != name })
@@ -109,7 +140,7 @@ func keepVolume(o *skepv1.VolumeOverview, name string) bool {
 			return volumes.SlotName(r) == volumes.SlotName(b.GetSlot())
 		})
 	})
-	return len(o.GetCopies())+len(o.GetPlaces()) > 0
+	return len(o.GetCopies())+len(o.GetPlaces())+len(o.GetVolumes()) > 0
 }
 
 // storesPlace reports whether a status is that of the backups of a listed place.
@@ -117,18 +148,17 @@ func storesPlace(o *skepv1.VolumeOverview, status *skepv1.BackupStatus) bool {
 	return slices.ContainsFunc(o.GetPlaces(), func(p *skepv1.Place) bool { return backups.SeriesOf(p) == backups.SeriesOf(status) })
 }
 
-// recorded reports whether a volume is one of a listed slot.
+// recorded reports whether a volume is one of the listed copies.
 func recorded(o *skepv1.VolumeOverview, v *skepv1.NodeVolume) bool {
-	return slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
-		copies := slices.Concat([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers(), r.GetUnmounted())
-		return slices.ContainsFunc(copies, func(c *skepv1.VolumeCopy) bool {
-			return c.GetNodeId() == v.GetNodeId() && volumes.Has(c, v.GetName())
-		})
-	})
+	return slices.ContainsFunc(o.GetCopies(), func(c *skepv1.ListedCopy) bool { return isCopyOf(c, v) })
 }
 
-func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
-	if rows := volumeRows(o, all); len(rows) == 0 {
+func isCopyOf(c *skepv1.ListedCopy, v *skepv1.NodeVolume) bool {
+	return c.GetNodeId() == v.GetNodeId() && c.GetVolume() == v.GetName() && c.GetRole() != skepv1.ListedCopy_STANDBY
+}
+
+func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview) error {
+	if rows := volumeRows(o); len(rows) == 0 {
 		a.Infof("No service has started with a local volume.")
 	} else if err := a.Table([]string{"VOLUME", "NODE", "COPY", "SIZE", "USED BY", "LAST BACKUP", "LAST TEST"}, rows); err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
-// volumeRows returns the rows of `skep volume ls`, by volume. With all, they include the volumes without a record.
-func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
+// volumeRows returns the rows of `skep volume ls`, by volume.
+func volumeRows(o *skepv1.VolumeOverview) (rows [][]string) {
 	type place struct{ nodeID, volume string }
 	onNodes, listed := map[place]*skepv1.NodeVolume{}, map[place]bool{}
 	for _, v := range o.GetVolumes() {
@@ -40,7 +40,7 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 		}
 	}
 	for _, v := range o.GetVolumes() {
-		if !all || listed[place{v.GetNodeId(), v.GetName()}] {
+		if listed[place{v.GetNodeId(), v.GetName()}] {
 			continue
 		}
 		state := "not recorded"
