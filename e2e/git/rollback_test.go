@@ -202,7 +202,7 @@ volumes: {data: {}}`
 	good := f.Push(t, "Good", "compose.yaml", fmt.Sprintf(file, "serve"))
 	f.Sh(t, "skep git add shop "+url+credentials)
 	bad := f.Push(t, "Crash", "compose.yaml", fmt.Sprintf(file, "exit, '1'"))
-	f.WantFailure(t, "skep git sync shop", "shop_web is still broken: to return, run `skep rollback shop 1`")
+	f.WantFailure(t, "skep git sync shop", "shop_web is still broken: to roll back, run `skep rollback shop 1`")
 	f.WantFailure(t, "skep restart shop_web")
 	f.Want(t, "skep git ls shop", "an incomplete rollout of "+bad)
 

@@ -47,10 +47,10 @@ func TestBadReleases(t *testing.T) {
 	}
 	g.Sh(t, "skep exec staging_web touch /crash || true")
 	b.open(t, stack, "has crashed")
-	b.hasMain(t, "Return to revision 1")
+	b.hasMain(t, "Roll back to revision 1")
 	b.inspect(t, "stack-unstable", smallAndLarge...)
 	b.open(t, page, "Deployed, unstable", "has crashed")
-	b.hasMain(t, "Return to revision 1")
+	b.hasMain(t, "Roll back to revision 1")
 	b.inspect(t, "deployment-unstable", smallAndLarge...)
 	b.press(t, "main .primary")
 	b.apply(t, "skep rollback staging 1")

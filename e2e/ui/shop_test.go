@@ -137,7 +137,7 @@ func TestShopViews(t *testing.T) {
 	s.Dev(t, "kill", "w1")
 	s.open(t, "overview")
 	s.shows(t, 2*time.Minute, "Node w1: down", "As a result:", "Service shop_db is down", "Latest backup of shop_data",
-		"Return shop_worker to its revision 1")
+		"Roll back shop_worker to its revision 1")
 	if n := js[int](t, s.tab, `document.querySelectorAll('#health [id^="do-back"]').length`); n != 1 {
 		t.Errorf("%d rollbacks are offered, and only that of shop_worker can help", n)
 	}

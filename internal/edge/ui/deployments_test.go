@@ -198,10 +198,10 @@ func TestStackNumbering(t *testing.T) {
 		failed.Status.Err, failed.Status.Timestamp = "no such image", timestamppb.New(time.Now().Add(-time.Minute))
 		return errors.Join(tx.Update(next), tx.Create(failed), history.Record(tx, history.Author{Who: "cn=ann", Message: "3f2a91c Add search"}))
 	})
-	wantTexts(t, b.page(t, "stack?name=shop"), "Likely cause: 3f2a91c Add search in shop_db", "Return shop_db to its revision 1",
+	wantTexts(t, b.page(t, "stack?name=shop"), "Likely cause: 3f2a91c Add search in shop_db", "Roll back shop_db to its revision 1",
 		"!Roll back", "<strong>3f2a91c Add search</strong>", "Revision 3, by cn=ann",
 		"shop_db: new image", "!→ db@sha256")
-	wantTexts(t, b.page(t, "service?name=shop_db"), "Return to revision 1", "Revision 2, by cn=ann")
+	wantTexts(t, b.page(t, "service?name=shop_db"), "Roll back to revision 1", "Revision 2, by cn=ann")
 }
 
 // connect makes the stack shop follow a branch, with a job that runs.

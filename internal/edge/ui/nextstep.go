@@ -250,9 +250,9 @@ func (v *view) revisionsOf(kind, name string) (list []history.StackRevision) {
 func (v *view) returnLabel(kind string, a rollback.Advice) string {
 	number := strconv.FormatUint(a.Revision, 10)
 	if v.name() == a.Name && (v.page.ID == kind || kind == "stack" && v.page.ID == "deployment") {
-		return "Return to revision " + number
+		return "Roll back to revision " + number
 	}
-	return "Return " + a.Name + " to its revision " + number
+	return "Roll back " + a.Name + " to its revision " + number
 }
 
 // lead makes a step the main button of the page, and returns the toolbar that begins with it.

@@ -71,14 +71,15 @@ func TestUnstableRelease(t *testing.T) {
 	b.putSummary(t, d)
 	b.wantMain(t, "Deploy", stackPage)
 	b.wantMain(t, "View the stack", pageOfOne)
-	wantTexts(t, b.page(t, pageOfOne), "badge ok", "Return to revision 1", `href="https://git.test/acme/shop/commit/3f2a91c0000"`, "!token")
+	wantTexts(t, b.page(t, pageOfOne), "badge ok", "Roll back to revision 1",
+		`href="https://git.test/acme/shop/commit/3f2a91c0000"`, "!token")
 
 	d.Regression = &skepv1.Regression{Services: []string{"shop_web"}, Text: "service shop_web has crashed", LastAt: timestamppb.Now()}
 	b.putSummary(t, d)
-	b.wantMain(t, "Return to revision 1", stackPage, pageOfOne)
+	b.wantMain(t, "Roll back to revision 1", stackPage, pageOfOne)
 	wantTexts(t, b.page(t, pageOfOne), "Deployed, unstable", "shop_web has crashed", "!badge ok", "!View deployment")
-	b.wantMain(t, "Return shop to its revision 1", "overview")
-	wantTexts(t, b.page(t, "overview"), "Return shop to its revision 1View deploymentLogs", "!skep rollback", "!Stack shop: service",
+	b.wantMain(t, "Roll back shop to its revision 1", "overview")
+	wantTexts(t, b.page(t, "overview"), "Roll back shop to its revision 1View deploymentLogs", "!skep rollback", "!Stack shop: service",
 		`name="keepreplicas"`)
 
 	d.Regression.LastAt = timestamppb.New(time.Now().Add(-time.Hour))
@@ -96,7 +97,7 @@ func TestStepAfterFailedCommit(t *testing.T) {
 	b.release(t, history.Author{Who: "cn=ann", Message: "3f2a91c"}, "V=2")
 	d.State, d.Revision, d.Broken = deployments.Failed, 2, []string{"shop_web"}
 	b.putSummary(t, d)
-	b.wantMain(t, "Return to revision 1", stackPage, pageOfOne)
+	b.wantMain(t, "Roll back to revision 1", stackPage, pageOfOne)
 
 	b.release(t, history.Author{Who: history.AutomaticRollback, Message: history.RollbackMessage})
 	d.State, d.Broken, d.RolledBack = deployments.RolledBack, nil, []string{"shop_web"}
@@ -215,7 +216,7 @@ func TestUnstableRevisionIsTaggedAndNotAdvised(t *testing.T) {
 		return errors.Join(tx.Update(next), history.Record(tx, by))
 	})
 	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", State: deployments.Failed, Revision: 3, Broken: []string{"shop_web"}})
-	b.wantMain(t, "Return to revision 1", stackPage, pageOfOne)
+	b.wantMain(t, "Roll back to revision 1", stackPage, pageOfOne)
 	for _, path := range []string{stackPage, "service?name=shop_web"} {
 		wantTexts(t, b.page(t, path), "Second unstable")
 	}

@@ -155,7 +155,7 @@ func TestStackHistory(t *testing.T) {
 		t.Errorf("afterwards there are %v", names)
 	}
 	if events := notify.Events(state.View()); len(events) != 1 ||
-		events[0].Text != "service shop_old: returned to an earlier revision by cn=dan" {
+		events[0].Text != "service shop_old: rolled back to an earlier revision by cn=dan" {
 		t.Errorf("the rollback is announced as %+v", events)
 	}
 	if got, want := show(), "4 cn=dan true create shop_old remove shop_more remove shop_new\n"+

@@ -275,7 +275,10 @@ func TestRollbackPlan(t *testing.T) {
 
 		{"values stay", "web=2 PW=b; rollback shop", "1b 1b 1 1", ""},
 		{"and return on request", "web=2 PW=b; rollback shop --secrets", "1a 1a 1 1", ""},
-		{"only values", "web=2; PW=b; rollback shop", "2b 1b 1 1", "run `skep rollback shop 2 --secrets`\nto return to the earlier release"},
+		{
+			"only values", "web=2; PW=b; rollback shop", "2b 1b 1 1",
+			"run `skep rollback shop 2 --secrets`\nto roll back to the earlier release",
+		},
 		{"only values of a service", "web=2; PW=b; restart; rollback shop_web", "2b 1b 1 1", "run `skep rollback shop_web 1`"},
 		{"only values, by number", "web=2; PW=b; rollback shop 2", "2b 1b 1 1", "shop_web_PW keeps its value; --secrets"},
 		{"the first choice", "web=2; PW=b; rollback shop 2 --secrets", "2a 1a 1 1", ""},

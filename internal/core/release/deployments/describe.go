@@ -109,7 +109,7 @@ func BrokenText(d *skepv1.DeploymentSummary) string {
 	if d.GetAdvice() == "" {
 		return text + ": deploy a fix"
 	}
-	return text + ": to return, run `" + d.GetAdvice() + "`"
+	return text + ": to roll back, run `" + d.GetAdvice() + "`"
 }
 
 // RollbackText says which services have been rolled back after a failure, and which have not. It is "" if neither applies.

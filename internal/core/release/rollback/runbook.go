@@ -141,7 +141,7 @@ func runbook(s *store.Snapshot, stack string, series, earlier []*skepv1.DataChan
 	if len(w.GetBackups()) == 0 {
 		return nil
 	}
-	w.Text = "The data from before " + sc.titleOf(series[0]) + " is in " + strings.Join(names, " and ") + ". These steps return to it, " +
+	w.Text = "The data from before " + sc.titleOf(series[0]) + " is in " + strings.Join(names, " and ") + ". These steps restore it, " +
 		"and all writes since then are lost."
 	w.Notes = slices.Concat(w.GetNotes(), sc.alternatives(slices.Concat(earlier, series), w.GetBackups(), now), sc.manualSteps(series))
 	stops := sc.stopCommands(series)

@@ -188,7 +188,7 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 	case sc.Service == nil:
 		advice += ", and `skep rollback SERVICE` returns a service to its last version that ran"
 	case len(sc.list) == history.Kept && sc.Service.GetPreviousSpec() != nil:
-		advice = "`docker service rollback " + sc.name() + "` returns to the last version that did"
+		advice = "`docker service rollback " + sc.name() + "` rolls back to the last version that did"
 	}
 	return 0, model.Errorf(model.Precondition, "the swarm remembers nothing of %s that ran before its current revision: %s",
 		sc.subject(), advice)
@@ -204,7 +204,7 @@ func (sc *scope) choiceError(at int) error {
 	}
 	if at >= 0 {
 		earlier := Advice{Name: sc.name(), Revision: sc.list[at].Number}
-		text += "\nto return to the earlier release and keep the values, run `" + earlier.Command() + "`"
+		text += "\nto roll back to the earlier release and keep the values, run `" + earlier.Command() + "`"
 	}
 	return model.Errorf(model.Precondition, "%s", text)
 }

@@ -127,7 +127,7 @@ func Events(s *store.Snapshot) []Finding {
 		if name := model.NameOf(service); !workload.Muted(service) && (newest || recent(service, revision.At)) {
 			list = append(list, Finding{
 				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
-				Text:  "service " + name + ": returned to an earlier revision by " + model.CallerName(cmp.Or(revision.Who, "a user")),
+				Text:  "service " + name + ": rolled back to an earlier revision by " + model.CallerName(cmp.Or(revision.Who, "a user")),
 				Event: true, Urgent: true,
 				OfDeployment: hasRecord(s, service, revision),
 			})
