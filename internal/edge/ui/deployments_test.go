@@ -199,7 +199,7 @@ func TestStackNumbering(t *testing.T) {
 		return errors.Join(tx.Update(next), tx.Create(failed), history.Record(tx, history.Author{Who: "cn=ann", Message: "3f2a91c Add search"}))
 	})
 	wantTexts(t, b.page(t, "stack?name=shop"), "Likely cause: 3f2a91c Add search in shop_db", "Roll back shop_db to its revision 1",
-		"!Roll back", "<strong>3f2a91c Add search</strong>", "Revision 3, by cn=ann",
+		"!>Roll back<", "<strong>3f2a91c Add search</strong>", "Revision 3, by cn=ann",
 		"shop_db: new image", "!→ db@sha256")
 	wantTexts(t, b.page(t, "service?name=shop_db"), "Roll back to revision 1", "Revision 2, by cn=ann")
 }
