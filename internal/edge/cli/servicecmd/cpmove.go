@@ -43,7 +43,7 @@ func moveEntry(entry fs.DirEntry, from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Chmod(from, 0o700); err != nil { //nolint:gosec // moving a directory or its entries needs these rights
+	if err := os.Chmod(from, 0o700); err != nil { // moving a directory or its entries needs these rights
 		return err
 	}
 	if exists || os.Rename(from, to) != nil { // which fails below a mount point

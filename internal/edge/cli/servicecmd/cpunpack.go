@@ -110,7 +110,7 @@ func passUnprivileged(out io.Writer, content io.Reader, checkFirst func(*tar.Hea
 		if err := to.WriteHeader(h); err != nil {
 			return err
 		}
-		if _, err := io.CopyBuffer(to, from, buffer); err != nil {
+		if _, err := io.CopyBuffer(to, from, buffer); err != nil { //nolint:gosec // the user has asked for these files
 			return err
 		}
 	}
