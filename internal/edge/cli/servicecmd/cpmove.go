@@ -1,7 +1,6 @@
 package servicecmd
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -47,7 +46,10 @@ func moveEntry(entry fs.DirEntry, from, to string) error {
 		return err
 	}
 	if exists || os.Rename(from, to) != nil { // which fails below a mount point
-		if err := cmp.Or(os.MkdirAll(to, 0o700), moveEntries(from, to)); err != nil {
+		if err := os.MkdirAll(to, 0o700); err != nil {
+			return err
+		}
+		if err := moveEntries(from, to); err != nil {
 			return err
 		}
 	}
