@@ -1,9 +1,7 @@
 package harness
 
 import (
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/pem"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -15,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
@@ -44,29 +43,26 @@ func (s *Swarm) WriteUsageHistory(t *testing.T, node string, replicas int) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	key := s.taskKey(t, node)
+	key := TaskKeys(t, filepath.Dir(dir))[0]
 	for ago := 1; ago <= 7*24; ago++ {
 		writeHour(t, dir, time.Now().Add(-time.Duration(ago)*time.Hour).Truncate(time.Hour), replicas, key)
 	}
 }
 
-// taskKey returns the key of the records of a node without autolock.
-func (s *Swarm) taskKey(t *testing.T, node string) (key []byte) {
+// TaskKeys returns the keys of the records of a node without autolock, the current one first.
+func TaskKeys(t *testing.T, dataRoot string) [][]byte {
 	t.Helper()
-	Eventually(t, 30*time.Second, node+" has a task key", func() error {
-		text, err := os.ReadFile(filepath.Join(s.Node(t, node).Dir, "data/swarm/certificates/swarm-node.key"))
-		block, _ := pem.Decode(text)
-		if block == nil || block.Headers["skep-task-key"] == "" {
-			return Unexpected("no key", err)
-		}
-		record, err := base64.StdEncoding.DecodeString(block.Headers["skep-task-key"])
-		if err != nil {
-			return err
-		}
-		key, err = raftstore.Open(record)
-		return err
-	})
-	return key
+	dir := filepath.Join(t.TempDir(), "certificates")
+	Run(t, "cp", "-r", filepath.Join(dataRoot, "swarm", "certificates"), dir) // the store may write
+	store := keystore.New(dir)
+	if _, err := store.Load(nil); err != nil {
+		t.Fatal(err)
+	}
+	keys, err := store.TaskKeys()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
 }
 
 // writeHour writes a file of the usage history, as docs/format/files.md describes it.

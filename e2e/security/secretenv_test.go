@@ -25,7 +25,6 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
@@ -277,14 +276,7 @@ func workerRecords(t *testing.T, dataRoot string) (tasks, containers string) {
 	t.Helper()
 	swarm := filepath.Join(t.TempDir(), "swarm")
 	harness.Run(t, "cp", "-r", filepath.Join(dataRoot, "swarm"), swarm) // the daemon locks its database
-	store := keystore.New(filepath.Join(swarm, "certificates"))
-	if _, err := store.Load(nil); err != nil {
-		t.Fatal(err)
-	}
-	keys, err := store.TaskKeys()
-	if err != nil {
-		t.Fatal(err)
-	}
+	keys := harness.TaskKeys(t, dataRoot)
 	open := func(record []byte) string {
 		plain, _ := raftstore.Open(record, keys...) // not every value is encrypted
 		return string(plain)
