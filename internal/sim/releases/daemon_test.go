@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"time"
@@ -51,9 +52,11 @@ type daemon struct {
 	*swarm
 	server.Swarm // only Status is called
 
-	conn     *grpc.ClientConn
-	listener *bufconn.Listener
-	skep     *skepclient.Client
+	conn *grpc.ClientConn
+	// front serves the API. It cannot use bufconn, whose expired deadline may interrupt a later read, and so cancel a
+	// request.
+	front *httptest.Server
+	skep  *skepclient.Client
 }
 
 func (*daemon) Facts() dockerapi.Facts                    { return dockerapi.Facts{Name: "n1", Version: "9.1.0"} }
@@ -77,7 +80,7 @@ func startDaemon(s *swarm) *daemon {
 			})
 		})
 	}
-	d, log := &daemon{swarm: s, listener: bufconn.Listen(1 << 14)}, slog.New(slog.DiscardHandler)
+	d, log := &daemon{swarm: s}, slog.New(slog.DiscardHandler)
 	members, progress := fixture.Members{fixture.Member(1, "n1", true)}, new(deployprogress.Board)
 	leader, calls := grpc.NewServer(grpc.UnaryInterceptor(d.receivePrincipal)), bufconn.Listen(1<<14)
 	features.Register(leader, ops.Config{State: s.state, Membership: members, Random: rand.Reader}, features.Nodes{DeploymentProgress: progress})
@@ -86,11 +89,10 @@ func startDaemon(s *swarm) *daemon {
 		grpc.WithUnaryInterceptor(sendPrincipal),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return calls.DialContext(ctx) })))
 	handler := server.NewAPI(server.APIConfig{Daemon: d, Swarm: d, Manager: d, Log: log})
-	front := &http.Server{Handler: handler}
-	var servers sync.WaitGroup
-	servers.Go(func() { _ = leader.Serve(calls) })
-	servers.Go(func() { _ = front.Serve(d.listener) })
-	s.Cleanup(func() { _ = front.Close(); _ = d.conn.Close(); leader.Stop(); servers.Wait() })
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = leader.Serve(calls) })
+	d.front = httptest.NewTestServer(s, handler)
+	s.Cleanup(func() { d.front.CloseClientConnections(); _ = d.conn.Close(); leader.Stop(); serving.Wait() })
 	s.leaders = append(s.leaders, deployer.Deployer{State: slowWrites{s.state}, Services: handler, Progress: progress, Log: log}.Run,
 		stackrollback.Controller{State: s.state, Log: log}.Run)
 	s.elect()
@@ -141,7 +143,7 @@ func (d *daemon) receivePrincipal(ctx context.Context, req any, _ *grpc.UnarySer
 const host = "unix:///simulated"
 
 func (d *daemon) client() *client.Client {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return d.listener.DialContext(ctx) }
+	dial := d.front.Client().Transport.(*http.Transport).DialContext
 	return must(client.New(client.WithHost(host), client.WithHTTPClient(&http.Client{Transport: &http.Transport{DialContext: dial}})))
 }
 
