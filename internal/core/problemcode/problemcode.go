@@ -1,7 +1,7 @@
 // Package problemcode declares the codes of the problems and notes of status. Scripts rely on them, so a code is never
 // renamed.
 //
-// Each block of this file is one row of the table in docs/operate/monitoring.md, which `make generate` writes from it.
+// Each block of this file is one row of the table in docs/reference/status.md, which `make generate` writes from it.
 package problemcode
 
 // Area: nodes.

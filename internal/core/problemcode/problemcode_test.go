@@ -38,7 +38,7 @@ func declared(t *testing.T) (rows string, names []string) {
 }
 
 func TestManual(t *testing.T) {
-	const page, header = "../../../docs/operate/monitoring.md", "| area | codes |\n|---|---|\n"
+	const page, header = "../../../docs/reference/status.md", "| area | codes |\n|---|---|\n"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -36,7 +36,7 @@ const (
 )
 
 // rules is the complete table, which check.go enforces. Tests compare it with the Compose specification, try each
-// key with both tools, and write the results to docs/use/stacks.md.
+// key with both tools, and write the results to docs/reference/compose-keys.md.
 func rules() []rule {
 	const (
 		service = "services.*"
@@ -67,15 +67,15 @@ func rules() []rule {
 		{service, "runtime", fixed, "`runc`", ""},
 		{service, "userns_mode", used, "if it is `auto`; to opt out of a default or of `userns-remap`, set the label `skep.userns=host`", ""},
 		{service, "isolation", fixed, "`default`", ""},
-		{service, "pull_policy pull_refresh_after", used, "see [Updating images](#updating-images)", "`--resolve-image`"},
+		{service, "pull_policy pull_refresh_after", used, "see [Updating images](../use/stacks.md#updating-images)", "`--resolve-image`"},
 		{service, "build", used, "if the service names no image, or with `--build`", ""},
-		{service, "container_name", used, "as an [alias](#names-of-new-services) of a new service", "`networks.NAME.aliases`"},
+		{service, "container_name", used, "as an [alias](../use/stacks.md#names-of-new-services) of a new service", "`networks.NAME.aliases`"},
 		{service, "expose", idle, "members of a network reach all ports of each other", ""},
 		{service, "attach develop", idle, "they are for `docker compose up`", ""},
 		{service, "external_links", refused, "put both services into one external network, where they reach each other by name", ""},
 		{service, "volumes_from", refused, tasksMove, ""},
 		{service, "mac_address", used, "in the host network, and for one task per node", ""},
-		{service, "storage_opt", used, "but only `size`, on nodes with [quotas](containers.md#disk-quotas)", ""},
+		{service, "storage_opt", used, "but only `size`, on nodes with [quotas](../use/containers.md#disk-quotas)", ""},
 		{service, "pre_start", refused, noInit, ""},
 		{service, "provider", refused, "a swarm runs containers only", ""},
 		{service, "models", refused, noModels, ""},

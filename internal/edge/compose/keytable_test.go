@@ -332,7 +332,7 @@ type row struct{ at, key, skep, docker, both string }
 func compareTable(t *testing.T, want string) {
 	t.Helper()
 	const (
-		file  = "../../../docs/use/stacks.md"
+		file  = "../../../docs/reference/compose-keys.md"
 		begin = "<!-- The table of keys is written by `go test ./internal/edge/compose -update`. -->\n"
 		end   = "<!-- End of the table. -->\n"
 	)
@@ -372,7 +372,7 @@ func keyTable(rows []row) string {
 		}
 		if next != heading {
 			heading = next
-			fmt.Fprintf(&out, "\n### %s\n\n| keys | `skep deploy` | `docker stack deploy` | the same with both |\n|---|---|---|---|\n", heading)
+			fmt.Fprintf(&out, "\n## %s\n\n| keys | `skep deploy` | `docker stack deploy` | the same with both |\n|---|---|---|---|\n", heading)
 		}
 		var names []string
 		for _, o := range rows[i:] {
