@@ -105,11 +105,12 @@ func findStack(state *store.Snapshot, typed string, _ bool) (Selection, error) {
 	return s, nil
 }
 
-// findTask finds a task also by "service.slot", which are all tasks that the slot has had.
+// findTask finds a task also by "service.slot", which are all tasks that the slot has had. The slot of a global
+// service is the name of a node.
 func findTask(state *store.Snapshot, typed string, byPrefix bool) (Selection, error) {
 	var slot []string
 	for t := range state.Tasks() {
-		if t.GetSlot() != 0 && slotName(t) == typed {
+		if replicaName(state, t) == typed {
 			slot = append(slot, t.GetId())
 		}
 	}
@@ -119,6 +120,13 @@ func findTask(state *store.Snapshot, typed string, byPrefix bool) (Selection, er
 	}
 	ids, err := one("task", typed, byPrefix, state.Tasks(), func(t *api.Task) bool { return model.TaskName(t) == typed })
 	return Selection{Tasks: ids}, err
+}
+
+func replicaName(state *store.Snapshot, t *api.Task) string {
+	if t.GetSlot() != 0 {
+		return slotName(t)
+	}
+	return t.GetServiceAnnotations().GetName() + "." + state.Node(t.GetNodeId()).GetDescription().GetHostname()
 }
 
 func findNode(state *store.Snapshot, typed string, byPrefix bool) (Selection, error) {

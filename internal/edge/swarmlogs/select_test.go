@@ -22,3 +22,15 @@ func TestNameComesBeforeBeginningOfID(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaOfGlobalService(t *testing.T) {
+	agent := &api.Annotations{Name: "agent"}
+	state := store.Decode(&api.StoreSnapshot{
+		Nodes: []*api.Node{{Id: "node", Description: &api.NodeDescription{Hostname: "w1"}}},
+		Tasks: []*api.Task{{Id: "here", NodeId: "node", ServiceAnnotations: agent}, {Id: "there", NodeId: "other", ServiceAnnotations: agent}},
+	}, 1)
+	got, err := newSelection(state, url.Values{"of": {"agent.w1"}})
+	if diff := cmp.Diff(Selection{Tasks: []string{"here"}}, got); err != nil || diff != "" {
+		t.Errorf("%v\n%s", err, diff)
+	}
+}

@@ -30,8 +30,9 @@ func execCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "exec SERVICE|TASK [COMMAND…]",
 		Short: "Run a command in a container of a service, on any node",
 		Long: `Run a command in the container of a running task. Given a service, skep prefers a task on the connected
-node, and otherwise picks the lowest-numbered task. SERVICE.2 selects task number 2; a task id or name
-selects that task. The command needs the role admin, or an operator whose stacks include this one.
+node, and otherwise picks the lowest-numbered task. SERVICE.2 selects task number 2, SERVICE.NODE the task
+of a global service on that node, and a task id or name that task. The command needs the role admin, or an
+operator whose stacks include this one.
 
 Without COMMAND, a shell starts: bash if the image has it, otherwise sh. If skep runs in a terminal, the
 command gets a TTY. The exit code is the command's. Options go before SERVICE; everything after it is the
@@ -123,7 +124,8 @@ func adviseImage(a *cmdutil.App, err error, target, program string) error {
 	return cmdutil.ExitError{Code: noProgram}
 }
 
-// findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "".
+// findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "". The slot of a
+// global service is a node, whose ID it returns.
 func findService(ctx context.Context, d *client.Client, typed string) (_ swarm.Service, slot string, _ error) {
 	name := typed
 	s, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
@@ -134,7 +136,14 @@ func findService(ctx context.Context, d *client.Client, typed string) (_ swarm.S
 	if err != nil {
 		return swarm.Service{}, "", fmt.Errorf("look for service %s: %w", name, err)
 	}
-	return s.Service, slot, nil
+	if slot == "" || s.Service.Spec.Mode.Global == nil {
+		return s.Service, slot, nil
+	}
+	node, err := d.NodeInspect(ctx, slot, client.NodeInspectOptions{})
+	if err != nil {
+		return swarm.Service{}, "", fmt.Errorf("look for the node of %s: %w", typed, err)
+	}
+	return s.Service, node.Node.ID, nil
 }
 
 // pickTask returns the running task that the user named. If several match, it prefers one on the given node.

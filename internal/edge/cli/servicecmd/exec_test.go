@@ -57,3 +57,20 @@ func TestExec(t *testing.T) {
 		}
 	}
 }
+
+// TestExecOnNode checks that the name which `skep top` shows selects the task of a global service.
+func TestExecOnNode(t *testing.T) {
+	f, host := fakeswarm.Start(t)
+	f.NewTasks = func(s *swarm.Service) []swarm.Task {
+		tasks := fakeswarm.AllRunning(s)
+		tasks[0].Slot = 0
+		tasks[0].Status.ContainerStatus = &swarm.ContainerStatus{ContainerID: "c"}
+		return tasks
+	}
+	clitest.Must(t, host, "deploy", "--resolve-image=never", clitest.WriteCompose(t,
+		"name: s\nservices: {a: {image: x, deploy: {mode: global, update_config: {monitor: 1ms}}}}\n"))
+	// The fake swarm has one node, which it returns for any name.
+	if out, err := clitest.Run(t, host, "exec", "s_a.server", "ls"); out != "ran on c\n" {
+		t.Errorf("%q, %v", out, err)
+	}
+}
