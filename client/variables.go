@@ -17,7 +17,7 @@ func (c *Client) ListVariablesForDeployment(ctx context.Context, stack string) (
 	return call[skepv1.ListVariablesResponse](ctx, c, get("/variables", params(map[string]any{"stack": stack, "deployment": true})))
 }
 
-// SetVariables sets and removes variables of a stack, or returns them to their previous values.
+// SetVariables sets and removes variables of a stack, or rolls them back to their previous values.
 func (c *Client) SetVariables(ctx context.Context, req *skepv1.SetVariablesRequest) (*skepv1.SetVariablesResponse, error) {
 	return call[skepv1.SetVariablesResponse](ctx, c, post("/variables/"+url.PathEscape(req.GetStack()), nil, req))
 }

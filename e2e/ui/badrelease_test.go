@@ -93,14 +93,14 @@ func TestBadReleases(t *testing.T) {
 	b.write(t, "plan-variables", "GREETING=(hidden)\nPASSWORD=wrong\nPORT=(hidden)")
 	b.apply(t, "change PASSWORD", "Save and apply")
 	b.shows(t, deploymentTime, "Rolled back: staging_mailer")
-	b.hasMain(t, "Return PASSWORD to the previous value")
+	b.hasMain(t, "Roll PASSWORD back to the previous value")
 	b.inspect(t, "deployment-wrong-variable", smallAndLarge...)
 	// The job reports its result after the leader has. A plan from between the two is outdated when it is applied.
 	harness.Eventually(t, deploymentTime, "the job has reported the failure", func() error {
 		return harness.Contains(g.Sh(t, "skep git ls staging"), "applying the variables failed")
 	})
 	b.press(t, "main .primary")
-	b.apply(t, "return PASSWORD to its previous value", "Save and apply")
+	b.apply(t, "roll PASSWORD back to its previous value", "Save and apply")
 	b.open(t, stack, "Deployments")
 	b.hasMain(t, "Deploy")
 	harness.Eventually(t, deploymentTime, "the stack has no problem", func() error {

@@ -223,7 +223,7 @@ func planRevert(
 	}
 	if len(list) > 0 {
 		first := revert.Earlier[0]
-		notes = append(notes, fmt.Sprintf("the data returns to its state before the %s at %s", transfers.StackTitle(first),
+		notes = append(notes, fmt.Sprintf("the data goes back to its state before the %s at %s", transfers.StackTitle(first),
 			first.GetEndedAt().AsTime().Format(time.RFC3339)))
 		if len(revert.Earlier) < int(first.GetGroup().GetParts()) && len(revert.Irreversible) == 0 {
 			notes = append(notes, "the other data stays as it is: it was not replaced, was reverted already, or its old copy has expired")

@@ -63,9 +63,9 @@ func (p *Deployment) keepBuilt(
 		p.warn(warning.Note, fmt.Sprintf("note: the registry's image %s replaces the one that was built or loaded on a node", image))
 		return false
 	}
-	advice := "deploy with --build to build it again, or with --resolve-image always to return to the registry's"
+	advice := "deploy with --build to build it again, or with --resolve-image always to use the registry's"
 	if p.o.Unattended || p.o.NoBuild {
-		advice = "set `pull_policy: always` to return to the registry's"
+		advice = "set `pull_policy: always` to use the registry's"
 	}
 	p.warn(warning.Note, fmt.Sprintf("note: keeping the image %s that was built on a node: %s", image, advice))
 	takeImage(&s.spec, holders[i].Spec)

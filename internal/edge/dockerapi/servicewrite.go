@@ -146,7 +146,7 @@ func (a *API) rollbackWarnings(ctx context.Context, old, stored *api.Service) (w
 		kept = progress.GetRollout().GetKept()
 	}
 	for _, setting := range kept {
-		warnings = append(warnings, deployments.KeptText(setting)+": `skep rollback "+name+" REVISION --accept` returns that too")
+		warnings = append(warnings, deployments.KeptText(setting)+": `skep rollback "+name+" REVISION --accept` rolls that back too")
 	}
 	keepsOnlyValues := history.Same(old.GetSpec(), stored.GetSpec()) && !history.Same(old.GetPreviousSpec(), stored.GetSpec())
 	if keepsOnlyValues && len(kept) == 0 {

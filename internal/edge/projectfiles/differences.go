@@ -101,7 +101,7 @@ func (p *Plan) warnOfMountPoint(s *source) {
 func (p *Plan) warnOfUncovered(s *source) {
 	volume := p.volumeOf(s.top)
 	if p.leavesRelease(s) {
-		p.warn(warning.FilesSkipped, "%s returns to what the volume %s has, without the changes that were released since: "+
+		p.warn(warning.FilesSkipped, "%s goes back to what the volume %s has, without the changes that were released since: "+
 			"`skep cp` copies files there", Shown(s.path), volume)
 		return
 	}
@@ -119,7 +119,7 @@ func (p *Plan) warnOfUncovered(s *source) {
 				p.warn(warning.FilesSkipped, "%s is no longer in the project, but the volume %s has an older or empty file there, which tasks "+
 					"now see. To delete it after this deployment, run `skep exec %s rm %s`", Shown(name), volume, service, quoted(target))
 			default:
-				p.warn(warning.FilesSkipped, "%s returns to what the volume %s has, which differs from the project: to go on deploying it, "+
+				p.warn(warning.FilesSkipped, "%s goes back to what the volume %s has, which differs from the project: to go on deploying it, "+
 					"add `%[1]s: copy` below x-skep.files", Shown(name), volume)
 			}
 		}

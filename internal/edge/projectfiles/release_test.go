@@ -140,7 +140,7 @@ func TestSecondRelease(t *testing.T) {
 		"copy becomes writable":   {"./c:/a | ./c/f: copy", one, nil, "echo >c/f", "./c:/a | ./c/f: volume", "/a volume s_c; /a/f volume s_c--f f; s_c--f.seed1; s_c.seed1", ""},
 		"secret from scratch":     {"./f:/a | ./f: scratch", files{"f": "private"}, nil, "chmod 644 f", "./f:/a", "/a secret s_f", ""},
 		"uncovers a removed file": {"./c:/a | ./c: volume, ./c/f: copy", one, nil, "rm c/f", "./c:/a | ./c: volume", seeded, "`skep exec s_web rm /a/f`"},
-		"uncovers an old file":    {"./c:/a | ./c: volume, ./c/f: scratch", one, nil, "echo >c/f", "./c:/a | ./c: volume", seeded, "c/f returns to what"},
+		"uncovers an old file":    {"./c:/a | ./c: volume, ./c/f: scratch", one, nil, "echo >c/f", "./c:/a | ./c: volume", seeded, "c/f goes back to what"},
 		"uncovers the same file":  {"./c:/a | ./c/f: copy", one, nil, "", "./c:/a", seeded, ""},
 		"ignored, never deployed": {"./c:/a", one, nil, "", "./local.key:/k", "in a directory that has it", ""},
 		"removed file":            {"./f:/a", files{"f": "x"}, nil, "rm f", "./f:/a", "the stack has its files", ""},

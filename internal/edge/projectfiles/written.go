@@ -122,7 +122,7 @@ func (p *Plan) warnOfHiddenData(s *source) {
 			}
 			if written := p.writesTo(top, name, nested).String(); written != "" {
 				p.warn(warning.VolumeBecomesCopy, "%s no longer comes from its volume, which hides %s. To keep a path visible, declare it as "+
-					"`volume` below x-skep.files. The volume %s is not changed, and a rollback returns to it", Shown(name), written, p.volumeOf(top))
+					"`volume` below x-skep.files. The volume %s is not changed, and a rollback uses it again", Shown(name), written, p.volumeOf(top))
 			}
 		}
 	}

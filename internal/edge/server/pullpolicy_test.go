@@ -163,7 +163,7 @@ func TestBuiltImageIsKept(t *testing.T) {
 		o           deploy.Options
 		of, has, in string
 	}{
-		{stack, deploy.Options{}, "web", built, "--resolve-image always to return to the registry's"},
+		{stack, deploy.Options{}, "web", built, "--resolve-image always to use the registry's"},
 		{stack, deploy.Options{Only: []string{"worker"}, Unattended: true}, "worker", built, "set `pull_policy: always`"},
 		{more, deploy.Options{}, "mail", built, "keeping the image"},
 		{more, deploy.Options{Only: []string{"web"}, Resolve: deploy.ResolveAlways}, "web", published, "replaces"},

@@ -58,7 +58,7 @@ func (a *API) historyEndpoints() []Endpoint {
 			Doc:     "Rolls a service back to a revision, if its images still exist.",
 			Query: []Param{
 				{"revision", Integer, "The revision; by default the last release that has worked."},
-				{"accept", Boolean, "With `true`, also return the settings that protect or hold data."},
+				{"accept", Boolean, "With `true`, also roll back the settings that protect or hold data."},
 				{"keep-replicas", Boolean, "With `true`, services that were scaled keep their number of tasks, as without `revision`."},
 				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
 				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},
@@ -78,7 +78,7 @@ func (a *API) historyEndpoints() []Endpoint {
 			Doc:     "Rolls a stack back to a revision, if its plan passes and its images still exist.",
 			Query: []Param{
 				{"revision", Integer, "The revision; by default the last release that has worked."},
-				{"accept", Boolean, "With `true`, also return the settings that protect or hold data."},
+				{"accept", Boolean, "With `true`, also roll back the settings that protect or hold data."},
 				{"keep-replicas", Boolean, "With `true`, services that were scaled keep their number of tasks, as without `revision`."},
 				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
 				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},

@@ -39,7 +39,7 @@ func (a *API) stackDataEndpoints() []Endpoint {
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/stack/revert", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
-			Summary: "reverted the data of stack", Doc: "Starts to return to the copies that the last move or restore of a stack replaced.",
+			Summary: "reverted the data of stack", Doc: "Starts to go back to the copies that the last move or restore of a stack replaced.",
 		}, transfers, skepv1.TransfersClient.RevertStack, func(r *http.Request, req *skepv1.RevertStackRequest) {
 			authz.SetObject(r.Context(), req.GetStack())
 		}),

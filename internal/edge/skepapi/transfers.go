@@ -33,7 +33,7 @@ func (a *API) transferEndpoints() []Endpoint {
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/revert", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
-			Summary: "reverted volume", Doc: "Starts to return to the copy that the last move or restore replaced.",
+			Summary: "reverted volume", Doc: "Starts to go back to the copy that the last move or restore replaced.",
 		}, client, skepv1.TransfersClient.RevertVolume, auditVolume),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/failover", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,

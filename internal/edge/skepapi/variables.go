@@ -27,7 +27,7 @@ func (a *API) variableEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
 			Summary: "changed the variables of stack",
-			Doc:     "Sets and removes variables of a stack, or returns them to their previous values.",
+			Doc:     "Sets and removes variables of a stack, or rolls them back to their previous values.",
 		}, skepv1.NewVariablesClient, skepv1.VariablesClient.SetVariables, func(r *http.Request, req *skepv1.SetVariablesRequest) {
 			req.Stack = r.PathValue("name")
 			change := fmt.Sprintf("%d set, %d removed", len(req.GetSet()), len(req.GetRemove()))

@@ -137,7 +137,7 @@ func TestStepAfterWrongVariable(t *testing.T) {
 	b.release(t, history.Author{Who: "cn=ann", Message: "Third"}, "DB=app:wrong@db")
 	b.release(t, history.Author{Who: history.AutomaticRollback, Message: history.RollbackMessage}, "DB=app:right@db")
 	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", State: deployments.RolledBack, Revision: 3, RolledBack: []string{"shop_web"}})
-	b.wantMain(t, "Return PASSWORD to the previous value", stackPage, pageOfOne)
+	b.wantMain(t, "Roll PASSWORD back to the previous value", stackPage, pageOfOne)
 	set("right", "wrong")
 	b.wantMain(t, "Edit", stackPage)
 
@@ -180,10 +180,10 @@ func TestFailedVariables(t *testing.T) {
 	for _, value := range []string{"wrong1", "wrong2"} {
 		set("DB_URL", value)
 		apply(deployments.RolledBack)
-		wantProblem("Return DB_URL to the previous value")
+		wantProblem("Roll DB_URL back to the previous value")
 	}
 	set("DB_URL", "wrong3")
-	wantProblem("Return DB_URL to the previous value")
+	wantProblem("Roll DB_URL back to the previous value")
 
 	change(&skepv1.SetVariablesRequest{Restore: []string{"DB_URL"}})
 	if got := variables.Records().Get(b.View(), "shop").GetValues()["DB_URL"]; got != "right" {

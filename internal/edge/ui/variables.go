@@ -54,7 +54,7 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 			names = append(names, chosen)
 		}
 		p.Fields = append(p.Fields, field{
-			Name: "restore", Label: "Return a variable to its previous value", Type: "select", Value: form.Get("restore"),
+			Name: "restore", Label: "Roll a variable back to its previous value", Type: "select", Value: form.Get("restore"),
 			Options: append([]string{noVariable}, names...),
 		})
 		restored = strings.TrimPrefix(form.Get("restore"), noVariable)
@@ -214,7 +214,7 @@ func describeEdits(stored *skepv1.StackVariables, req *skepv1.SetVariablesReques
 		add("remove", name)
 	}
 	for _, name := range req.GetRestore() {
-		l := planfmt.Line{Text: "return " + name + " to its previous value"}
+		l := planfmt.Line{Text: "roll " + name + " back to its previous value"}
 		if author := stored.GetPrevious()[name].GetAuthor(); author != nil {
 			l.Text += ", set by " + variableAuthor(author)
 		}

@@ -73,7 +73,7 @@ func TestRestoreVariable(t *testing.T) {
 	form.Set("restore", "(none)")
 	wantTexts(t, b.plan(t, form), "!plan-apply")
 	form.Set("restore", "KEY")
-	wantTexts(t, b.plan(t, form), "return KEY to its previous value, set by operator olga", "skep env rollback shop KEY", "!hunter1")
+	wantTexts(t, b.plan(t, form), "roll KEY back to its previous value, set by operator olga", "skep env rollback shop KEY", "!hunter1")
 	b.wantRedirect(t, form, "stack?name=shop")
 	wantRequest(t, &skepv1.SetVariablesRequest{Stack: "shop", Restore: []string{"KEY"}}, sent)
 }

@@ -184,7 +184,7 @@ func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	p.Warning = "The service continues without the data that was written after the " + transfers.Title(t) + "."
 	p.Lines = []planfmt.Line{{
 		Text: slot + " restarts on the old copy on node " + t.GetFrom(),
-		More: []string{"the copy in use is kept for a day, and further reverts return to it, unless its node is lost"},
+		More: []string{"the copy in use is kept for a day, and further reverts go back to it, unless its node is lost"},
 	}}
 	p.Command, p.Seen = "skep volume revert "+printable.Command(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {

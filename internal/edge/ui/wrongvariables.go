@@ -54,7 +54,7 @@ func hasReturnedTo(left, running *api.ContainerSpec, name, value, previous strin
 
 // restoreButton opens the dialog of a stack's variables, with some that return to their previous values.
 func (v *view) restoreButton(stack string, names []string) span {
-	label := "Return " + strings.Join(names, ", ") + " to the previous value"
+	label := "Roll " + strings.Join(names, ", ") + " back to the previous value"
 	if len(names) > 1 {
 		label += "s"
 	}

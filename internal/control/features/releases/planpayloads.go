@@ -33,7 +33,7 @@ func (t *stackTrial) secret(spec *api.SecretSpec) {
 	t.updated(step, versions.Secrets(), old, resp.GetSecret(), model.UsesSecret)
 	if stored := t.State().Unscoped().View().Secret(resp.GetSecret().GetId()); !bytes.Equal(stored.GetSpec().GetData(), spec.GetData()) {
 		step.Note = fmt.Sprintf("its rotated value stays, because its file or variable has an older one; "+
-			"to return to that, run `skep secret rotate %s < FILE`", name)
+			"to use that value again, run `skep secret rotate %s < FILE`", name)
 	}
 }
 

@@ -269,7 +269,7 @@ func TestRollbackPlan(t *testing.T) {
 		{"a database keeps its volume", "web=3 volume=old; web=2 volume=new; rollback shop", "3a 1a 1 1new", ""},
 		{"unless the user consents", "web=3 volume=old; web=2 volume=new; rollback shop --accept", "3a 1a 1 1old", ""},
 		{"or it has never been ready", "web=3 volume=old; web=2 volume=new !db; rollback shop", "3a 1a 1 1old", ""},
-		{"only a volume", "volume=old; volume=new; rollback shop_db", "1a 1a 1 1new", "--accept` returns it too"},
+		{"only a volume", "volume=old; volume=new; rollback shop_db", "1a 1a 1 1new", "--accept` rolls it back too"},
 		{"advice goes back further", "web=2; web=3; advice; advice", "1a 1a 1 1", ""},
 		{"a revision that runs", "web=2; rollback shop 1; rollback shop 1", "1a 1a 1 1", ""},
 

@@ -129,7 +129,7 @@ func sentenceOf(code Code) sentence {
 		CodeJobAbandoned:     {text: "service {service}: " + rollout.AbandonedText("{service}")},
 		CodeRollbackFailed:   {text: "the rollback has not succeeded either: {1}"},
 		CodeSettingKept:      {text: "warning: {1}"},
-		CodeConsentMayHelp:   {text: "if the cause is what the rollback has kept, `{1}` returns that too"},
+		CodeConsentMayHelp:   {text: "if the cause is what the rollback has kept, `{1}` rolls that back too"},
 	}[code]
 }
 

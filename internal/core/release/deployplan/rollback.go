@@ -153,7 +153,7 @@ func (d *decision) withConsentAdvice(v verdict.Verdict) verdict.Verdict {
 	}
 	command := advice.Command() + " --accept"
 	if v.State == deployments.RolledBack {
-		text := "if the settings that stay are wrong, `" + command + "` returns them too"
+		text := "if the settings that stay are wrong, `" + command + "` rolls them back too"
 		return v.With(deployments.NewFailure(deployments.CodeSettingKept, "", text))
 	}
 	return v.With(deployments.NewFailure(deployments.CodeConsentMayHelp, "", command))

@@ -41,7 +41,7 @@ func (p *Plan) keepUnlessAccepted(step *Step, reason string) {
 }
 
 func (p *Plan) howToAccept() string {
-	return "`" + cmp.Or(p.accept, "skep rollback --accept") + "` returns it too"
+	return "`" + cmp.Or(p.accept, "skep rollback --accept") + "` rolls it back too"
 }
 
 // runsWhenWritten reports whether any of some specs is that of a migration, or of a job without a schedule.

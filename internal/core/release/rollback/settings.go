@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
-const letsMoreIn = "its return would let more clients in"
+const letsMoreIn = "rolling it back would let more clients in"
 
 // keepSettings gives the steps of a plan the current settings that protect a service or its data.
 func (sc *scope) keepSettings(p *Plan) {

@@ -186,7 +186,7 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 		return 0, model.Errorf(model.Precondition, "a rollback of %s would change nothing: its earlier revisions that have worked "+
 			"differ only in restarts, in the number of replicas, or in the values of rotated secrets. %s", sc.subject(), advice)
 	case sc.Service == nil:
-		advice += ", and `skep rollback SERVICE` returns a service to its last version that ran"
+		advice += ", and `skep rollback SERVICE` rolls a service back to its last version that ran"
 	case len(sc.list) == history.Kept && sc.Service.GetPreviousSpec() != nil:
 		advice = "`docker service rollback " + sc.name() + "` rolls back to the last version that did"
 	}
@@ -197,7 +197,7 @@ func (sc *scope) withoutOtherRelease() (int, error) {
 // choiceError offers the choices after a deployment that has changed only the values of secrets. at is the revision
 // before.
 func (sc *scope) choiceError(at int) error {
-	text := fmt.Sprintf("nothing was changed: the last change of %s set only values of secrets, which return only on request", sc.subject())
+	text := fmt.Sprintf("nothing was changed: the last change of %s set only values of secrets, which go back only on request", sc.subject())
 	text += "\nto undo the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number, Secrets: true}.Command() + "`"
 	for d := otherValues; d == otherValues; {
 		at, d = sc.next(at + 1)

@@ -22,7 +22,7 @@ func checkRestore(v *skepv1.StackVariables, req *skepv1.SetVariablesRequest, nam
 	case !isStored:
 		return errUnknown(req.GetStack(), name)
 	case isAlsoSet || slices.Contains(req.GetRemove(), name):
-		return model.Invalidf("variable %s cannot both be changed and return to its previous value: choose one", name)
+		return model.Invalidf("variable %s cannot both be changed and rolled back: choose one", name)
 	case v.GetPrevious()[name] == nil:
 		return model.Errorf(model.Precondition, "variable %s of stack %s has no previous value: store one with `skep env set %[2]s %[1]s=VALUE`",
 			name, req.GetStack())

@@ -55,7 +55,7 @@ func transferNotes(s *store.Snapshot, service string) []string {
 			if next.GetId() != t.GetId() {
 				old = "the copy that was in use until " + next.GetEndedAt().AsTime().Format(time.RFC3339)
 			}
-			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to "+old+
+			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` goes back to "+old+
 				" on node "+next.GetFrom())
 		case t.GetStep() == skepv1.VolumeTransfer_COPYING: // only the controller knows the progress
 			notes = append(notes, "the "+transfers.Title(t)+" is under way; `skep volume ls` shows its progress")

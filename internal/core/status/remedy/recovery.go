@@ -188,7 +188,7 @@ func (a Advisor) revert(record *skepv1.SlotVolumes) dated {
 	at, to := t.GetEndedAt().AsTime(), t.GetFromNodeId()
 	sequences := product(a.orAllowing(record, to), a.unblocking(record), []steps{a.readying(to)},
 		[]steps{{onSlot(skepv1.RemedyStep_REVERT, record)}})
-	goal := fmt.Sprintf("return to the copy that node %s used until %s", t.GetFrom(), at.Format(time.RFC3339))
+	goal := fmt.Sprintf("go back to the copy that node %s used until %s", t.GetFrom(), at.Format(time.RFC3339))
 	return dated{a.first(goal, "", sequences...), at}
 }
 

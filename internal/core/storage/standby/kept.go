@@ -32,7 +32,7 @@ func FindKept(s *store.Snapshot, name string) (*skepv1.Standby, error) {
 	switch len(found) {
 	case 0:
 		return nil, model.Errorf(model.NotFound, "no standby copy of %.255q is kept: `skep volume ls` lists all copies. If the node of the "+
-			"data is back, return to that with `skep volume assign SERVICE NODE`. While a replica waits for it, use `skep volume failover`", name)
+			"data is back, switch to that with `skep volume assign SERVICE NODE`. While a replica waits for it, use `skep volume failover`", name)
 	case 1:
 		return found[0], nil
 	default:

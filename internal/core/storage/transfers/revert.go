@@ -52,7 +52,7 @@ func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, er
 	earlier := Revertible(s, slot)
 	// The copy of a transfer before a failover is only a last resort.
 	if last := lastFailover(s, slot); last != nil && (earlier == nil || model.NodeReady(s.Node(last.GetToNodeId()))) {
-		return nil, model.Errorf(model.NotFound, "a failover is not reverted: when node %s is back, return to its data with "+
+		return nil, model.Errorf(model.NotFound, "a failover is not reverted: when node %s is back, switch to its data with "+
 			"`skep volume assign %s %[1]s`", last.GetFrom(), volumes.SlotName(slot))
 	}
 	if earlier == nil {

@@ -12,8 +12,8 @@ import (
 func envRollbackCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rollback STACK NAME…",
-		Short: "Return stored variables to the values that last worked",
-		Long: `Return each variable to its newest earlier value with which a deployment has succeeded, or to the previous
+		Short: "Roll stored variables back to the values that last worked",
+		Long: `Roll each variable back to its newest earlier value with which a deployment has succeeded, or to the previous
 one if there is none. Until the variable changes again, repeating the command changes nothing.
 
 Services get the values with the next deployment, or with skep env apply if the stack follows a git branch.

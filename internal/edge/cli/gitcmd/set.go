@@ -18,7 +18,7 @@ type safeguards struct {
 
 func (s *safeguards) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&s.onFailure, "on-failure", "",
-		"after a failed rollout: rollback returns the stateless services, stop leaves them (new connections: rollback)")
+		"after a failed rollout: rollback restores the stateless services, stop leaves them (new connections: rollback)")
 	c.Flags().BoolVar(&s.protect, "protect", false, "ask before a deployment by hand; --protect=false only warns (new connections: true)")
 }
 
@@ -43,7 +43,7 @@ func setCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Change the rollback and the protection of a connection",
 		Long: `Change these two settings of a connection, and keep all others. Both are on by default.
 
-With --on-failure rollback, the services of a failed commit return to their previous versions. Services
+With --on-failure rollback, the services of a failed commit go back to their previous versions. Services
 that write to a volume or a bind mount do not, and neither do jobs, migrations, new services and services
 with their own failure_action. Scheduled jobs and services that start first do.
 

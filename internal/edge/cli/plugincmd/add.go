@@ -169,7 +169,7 @@ func upgradeCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Change the version or the settings of a plugin, one node at a time. Without a reference or settings, the
 plugin's tag is resolved again. A node waits while it has volumes of the plugin mounted, because FUSE
 mounts end with their plugin: drain that node to continue. If the plugin fails on a node, all nodes
-return to the previous version.`,
+roll it back to the previous version.`,
 		Example: `  skep plugin upgrade loki grafana/loki-docker-driver:3.3.0
   skep plugin upgrade rclone RCLONE_VERBOSE=1`,
 		Args: cmdutil.Args(1, -1),

@@ -50,7 +50,7 @@ func rollbackCommand(a *cmdutil.App) *cobra.Command {
 is the last release that has worked; a restart or a change of the number of tasks is no release. A rollback
 that would change nothing fails, and so does one that repeats the last, unless you name a revision.
 
-A rollback returns the image, the settings and the configs. With a revision, it also returns the number of
+A rollback restores the image, the settings and the configs. With a revision, it also restores the number of
 tasks, unless you give --keep-replicas. It fails if an image is no longer on any node or in the registry. A
 stack is rolled back as a whole: services added later are removed, and removed ones are recreated. If the
 swarm rejects any part, nothing is changed.
@@ -89,7 +89,7 @@ before a migration.`,
 	c.Flags().BoolVar(&r.options.Jobs, "jobs", false, "also restore the jobs and migrations of a stack, which runs them")
 	c.Flags().BoolVar(&r.options.KeepReplicas, "keep-replicas", false,
 		"with a revision, keep the number of tasks of services that were scaled")
-	c.Flags().BoolVar(&r.options.Accept, "accept", false, "also return settings that let more clients in, end backups or hide data")
+	c.Flags().BoolVar(&r.options.Accept, "accept", false, "also roll back settings that let more clients in, end backups or hide data")
 	c.Flags().BoolVarP(&r.detach, "detach", "d", false, "do not wait until the tasks run")
 	c.Flags().DurationVar(&r.timeout, "timeout", deploy.DefaultTimeout, "give up waiting after this time")
 	return c

@@ -79,8 +79,8 @@ func secretRollbackCommand(a *cmdutil.App) *cobra.Command {
 	var w rotationOptions
 	c := &cobra.Command{
 		Use:   "rollback SECRET",
-		Short: "Return a secret to the value that last worked, and update its services",
-		Long: `Return a secret to its newest earlier value that has run successfully, or to the previous one if there is
+		Short: "Roll a secret back to the value that last worked, and update its services",
+		Long: `Roll a secret back to its newest earlier value that has run successfully, or to the previous one if there is
 none, and update the services that use it. Until the next rotation, repeating the command changes nothing.`,
 		Example: `  skep secret rollback db_password`,
 		Args:    cmdutil.Args(1, 1),

@@ -71,7 +71,7 @@ If the replica wrote to the home of a volume, the node becomes the home. The com
 replicas that are reassigned with it, and the running writers that keep the former home as a separate copy.
 All tasks of a shared volume are reassigned.
 
-Use it to return to a copy that was left behind, which stops the replica's task on the other node; to
+Use it to go back to a copy that was left behind, which stops the replica's task on the other node; to
 accept a volume that was deleted or replaced; or after you have copied or restored the data yourself.
 To have Skep copy the data, use skep volume move.
 

@@ -36,7 +36,7 @@ func volumeMoveCommand(a *cmdutil.App) *cobra.Command {
 while the tasks run. Then they stop, the last changes are copied and verified, and they start on the new
 node. If anything fails before that, they continue on the original node.
 
-The old copy is hidden, and deleted a day later. Until then, skep volume revert returns to it. The move
+The old copy is hidden, and deleted a day later. Until then, skep volume revert goes back to it. The move
 belongs to the swarm: it survives Ctrl-C, a leader change and a restart of either daemon.
 
 A stack needs --to. Its volumes move side by side, and a repeated command moves those that are left. It
@@ -87,12 +87,12 @@ func volumeRevertCommand(a *cmdutil.App) *cobra.Command {
 	var detach, yes bool
 	c := &cobra.Command{
 		Use:   "revert STACK|VOLUME",
-		Short: "Return to the copy that the last move or restore replaced",
-		Long: `Return to the copy that the last move or restore replaced, which is kept for a day. What was written
+		Short: "Go back to the copy that the last move or restore replaced",
+		Long: `Go back to the copy that the last move or restore replaced, which is kept for a day. What was written
 since is not in it. The copy in use is kept for a day in turn, so a second revert undoes the first.
 
 While an earlier restore still has its copy, a second revert goes back to that instead, and so on as far as
-the data from before the first restore. Further reverts return to the copies that these reverts have
+the data from before the first restore. Further reverts go back to the copies that these reverts have
 replaced, in the same order.
 
 For a stack, the command asks, and takes back the last move or restore of the whole stack, also one that is
@@ -264,13 +264,13 @@ func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
 	case transfers.IsFailover(t):
 		a.Infof("done; what node %s has of the old data is kept, and no task starts on it", t.GetFrom())
 	case t.GetRetained() && t.GetKind() == skepv1.VolumeTransfer_REVERT:
-		a.Infof("done; for a day, repeating `skep volume revert %s` goes back through any earlier restores, and then returns to "+
+		a.Infof("done; for a day, repeating `skep volume revert %s` goes back through any earlier restores, and then to "+
 			"the replaced copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
 	case t.GetRetained() && len(t.GetDirectories()) > 0:
-		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy of the volumes, but not of the directories",
+		a.Infof("done; for a day, `skep volume revert %s` goes back to the old copy of the volumes, but not of the directories",
 			volumes.SlotName(t.GetSlots()[0]))
 	case t.GetRetained():
-		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
+		a.Infof("done; for a day, `skep volume revert %s` goes back to the old copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
 	default:
 		a.Infof("done")
 	}

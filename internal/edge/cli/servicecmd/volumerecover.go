@@ -13,8 +13,8 @@ func volumeRecoverCommand(a *cmdutil.App) *cobra.Command {
 	var detach bool
 	c := &cobra.Command{
 		Use:   "recover VOLUME",
-		Short: "Return to a standby copy that was kept",
-		Long: `Return to a standby copy that was kept because it is the last copy of its data, as after a release with
+		Short: "Go back to a standby copy that was kept",
+		Long: `Go back to a standby copy that was kept because it is the last copy of its data, as after a release with
 --ignore-standby. skep volume ls lists such copies. If a volume has several, name one by its ID.
 
 The tasks stop, and start again on the standby's node, with all volumes of that copy. The data that they

@@ -187,7 +187,7 @@ func warnOfNewerCopy(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransf
 			continue
 		}
 		if at := old.GetEndedAt().AsTime(); t.GetFromLost() && at.After(t.GetBackup().GetTime().AsTime()) {
-			a.Infof("warning: node %s has a copy that was in use until %s, after this backup: `skep volume revert %s` returns to it",
+			a.Infof("warning: node %s has a copy that was in use until %s, after this backup: `skep volume revert %s` goes back to it",
 				old.GetFrom(), at.Local().Format(backupTime), volumes.SlotName(t.GetSlots()[0]))
 		}
 		return

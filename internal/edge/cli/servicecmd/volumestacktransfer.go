@@ -186,9 +186,9 @@ func stackOutcome(a *cmdutil.App, parts []*skepv1.VolumeTransfer) error {
 	case first.GetKind() == skepv1.VolumeTransfer_REVERT, !slices.ContainsFunc(parts, (*skepv1.VolumeTransfer).GetRetained):
 		a.Infof("done")
 	case slices.ContainsFunc(parts, isIrreversible):
-		a.Infof("done; for a day, `skep volume revert %s` returns to the old copies of the volumes, but not all of the data has one", stack)
+		a.Infof("done; for a day, `skep volume revert %s` goes back to the old copies of the volumes, but not all of the data has one", stack)
 	default:
-		a.Infof("done; for a day, `skep volume revert %s` returns to the old copies", stack)
+		a.Infof("done; for a day, `skep volume revert %s` goes back to the old copies", stack)
 	}
 	return nil
 }

@@ -216,7 +216,7 @@ replace the CA of one with skep ca --rotate.`,
 	c.Flags().StringVar(&target.credentials, "credentials", "", "file with the target's credentials, like its secret; - is standard input")
 	c.Flags().StringVar(&target.swarm, "swarm", "", "ID of the swarm, if the target has the states of several")
 	c.Flags().StringVar(&target.generation, "generation", "", "generation of the swarm, if two have made backups side by side")
-	c.Flags().BoolVar(&target.plan, "plan", false, "only read the target, and show what would return")
+	c.Flags().BoolVar(&target.plan, "plan", false, "only read the target, and show what would be restored")
 	c.Flags().BoolVarP(&target.yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
