@@ -48,7 +48,7 @@ func TestHeldCommits(t *testing.T) {
 			t.Fatal("no notification names the commit")
 		}
 	}
-	f.Want(t, hasOrders+"; skep env set shop DATA=data; skep git sync shop; "+hasOrders, "runs "+first)
+	f.Want(t, hasOrders+"; skep env set shop DATA=data PW=hunter2; skep git sync shop; "+hasOrders, "runs "+first)
 	f.WantFailure(t, "skep git sync --accept shop", "no held commit")
 
 	f.Want(t, "skep env rm shop DATA; skep git sync --plan shop; "+hasOrders, "it is held until")
