@@ -43,7 +43,7 @@ type serviceEnvironment struct {
 	secret []string
 	// fileValues are the variables that its env files alone would give it. They are nil unless DeployedService.IsOld.
 	fileValues types.Mapping
-	// lacksDotEnv is set if the project's .env is one of its env files, and is missing.
+	// lacksDotEnv is set if the project's .env is one of its env files, and is missing or has no variables.
 	lacksDotEnv bool
 	warnings    []warning.Warning
 }
@@ -87,7 +87,6 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 	one := &serviceEnvironment{name: e.project.Name + "_" + withoutDots(c.Name)}
 	one.declared = c.Environment.Resolve(e.project.Environment.Resolve)
 	e.services[c.Name] = one
-	one.lacksDotEnv = slices.ContainsFunc(c.EnvFiles, e.isDotEnv) && !isFile(filepath.Join(e.dir, ".env"))
 	if err := e.checkEnvFiles(c); err != nil {
 		return err
 	}
@@ -95,11 +94,13 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 	if err != nil {
 		return fmt.Errorf("services.%s.env_file: %w", c.Name, err)
 	}
-	if slices.ContainsFunc(c.EnvFiles, e.isDotEnv) && len(e.dotEnv) == 0 { // as with --env-file; the notes compare it
+	usesDotEnv, dotEnvPath := slices.ContainsFunc(c.EnvFiles, e.isDotEnv), filepath.Join(e.dir, ".env")
+	if usesDotEnv && len(e.dotEnv) == 0 { // as with --env-file; the notes compare it
 		unmute := e.heard.mute()
-		_ = readDotEnvFiles([]string{filepath.Join(e.dir, ".env")}, e.dotEnv, e.project.Environment) // it is missing or raw
+		_ = readDotEnvFiles([]string{dotEnvPath}, e.dotEnv, e.project.Environment) // it is missing or raw
 		unmute()
 	}
+	one.lacksDotEnv = usesDotEnv && (len(e.dotEnv) == 0 || !isFile(dotEnvPath))
 	e.traceEnvFiles(c, one)
 	if e.stored.Services[one.name].IsOld {
 		unmute := e.heard.mute()

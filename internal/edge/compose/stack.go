@@ -108,7 +108,7 @@ type Service struct {
 	// Given are the sorted variables whose values its settings have, and Unset those that it refers to in vain.
 	Given []string `json:"-"`
 	Unset []Unset  `json:"-"`
-	// LacksDotEnv is set if the project's .env is one of its env files, and is missing.
+	// LacksDotEnv is set if the project's .env is one of its env files, and is missing or has no variables.
 	LacksDotEnv bool `json:",omitempty"`
 	// Warnings are about the stored variables in its environment.
 	Warnings []warning.Warning `json:",omitempty"`

@@ -104,6 +104,8 @@ type Options struct {
 type Deployment struct {
 	// leftOut are the names of the services that Options.Only omits.
 	leftOut []string
+	// awaitedByLeftOut are the keys of the services whose completion those wait for.
+	awaitedByLeftOut []string
 
 	docker *client.Client
 	skep   *skepclient.Client
@@ -216,6 +218,7 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.warnOfUnset(ctx); err != nil {
 		return err
 	}
+	p.noteUnawaited()
 	if p.o.DryRun {
 		p.noteRestarts()
 	}

@@ -54,6 +54,7 @@ func (p *Deployment) narrow() {
 	for _, s := range p.stack.Services {
 		if p.leavesOut(s) {
 			others, p.leftOut = append(others, s.Key), append(p.leftOut, s.Spec.Name)
+			p.awaitedByLeftOut = append(p.awaitedByLeftOut, s.AfterEnd...)
 		}
 	}
 	p.stack.Inactive = append(p.stack.Inactive, p.leftOut...)

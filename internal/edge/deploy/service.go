@@ -116,10 +116,13 @@ func (p *Deployment) withRunOnce(s compose.Service, spec swarm.ServiceSpec) swar
 	return spec
 }
 
-// runsOnce reports whether another service waits for the completion of one that is not a job.
+// runsOnce reports whether another service of the files waits for the completion of one that is not a job.
 func (p *Deployment) runsOnce(s compose.Service) bool {
-	return s.Spec.Mode.ReplicatedJob == nil && s.Spec.Mode.GlobalJob == nil &&
-		slices.ContainsFunc(p.stack.Services, func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) })
+	if s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil {
+		return false
+	}
+	awaitsIt := func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) }
+	return slices.Contains(p.awaitedByLeftOut, s.Key) || slices.ContainsFunc(p.stack.Services, awaitsIt)
 }
 
 // markRunOnce returns a spec with workload.RunOnceLabel, unless it sets that label.

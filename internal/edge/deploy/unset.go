@@ -47,7 +47,8 @@ func (p *Deployment) warnOfUnset(ctx context.Context) error {
 	return nil
 }
 
-// missingFromDotEnv returns the variables that a service no longer gets, if they may have come from a missing .env.
+// missingFromDotEnv returns the variables that a service no longer gets, if they may have come from a .env that
+// is missing or empty.
 func missingFromDotEnv(s compose.Service, ready *readyService) (list []compose.Unset) {
 	if !s.LacksDotEnv || ready.before == nil {
 		return nil
