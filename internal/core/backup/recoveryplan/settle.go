@@ -40,6 +40,25 @@ func AwaitsRestores(s *store.Snapshot, r *skepv1.Recovery) bool {
 	return slices.ContainsFunc(r.GetPlaces(), isAwaited) || slices.ContainsFunc(r.GetImages(), recoveries.IsDue)
 }
 
+// Restorable returns the places of a slot that the recovery would restore, if it were continued.
+func Restorable(s *store.Snapshot, slot volumes.Slot) []*skepv1.RecoveryPlace {
+	places := recoveries.Awaited(s, recoveries.Get(s), volumes.Service(s, slot).GetSpec(), slot.GetSlot())
+	return slices.DeleteFunc(places, func(p *skepv1.RecoveryPlace) bool { return !HasFiles(p) || p.GetError() != "" })
+}
+
+// CheckAssignment refuses to give a slot a node without its data, while the recovery can still restore that. The recovery
+// would take the new, empty volume for the user's choice.
+func CheckAssignment(s *store.Snapshot, slot volumes.Slot, node *api.Node) error {
+	for _, p := range Restorable(s, slot) {
+		if !recoveries.IsDirectory(p) && !volumes.HasDataOn(s, p.GetName(), node.GetId()) {
+			return model.Errorf(model.Precondition, "node %s is not known to have volume %s, which the recovery has yet to restore: "+
+				"continue that with `skep backup restore --from`. To do without its backup, first run `skep backup skip %[2]s`",
+				model.NodeName(node), p.GetName())
+		}
+	}
+	return nil
+}
+
 // Settle records the restores that have failed and the places that nodes still have. It gives a node to each service
 // that is only tied to a lost one, and forgets the copies that restores have replaced. self is the ID of the node for
 // the services that have no better one.

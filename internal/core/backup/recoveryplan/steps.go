@@ -54,7 +54,7 @@ func Steps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 		}
 		if p.GetBackup().GetTime().AsTime().After(r.GetSavedAt().AsTime()) && backups.Inputs(s) != "" {
 			add("some data is newer than the state, which is from %s: set the secrets and variables that changed after that with "+
-				"`skep secret rotate` and `skep env set`", r.GetSavedAt().AsTime().Format(time.RFC3339))
+				"`skep secret rotate` and `skep env set`, and repeat later deployments", r.GetSavedAt().AsTime().Format(time.RFC3339))
 		}
 	}
 	if pki.ManagersKEK(s.Cluster()) != nil {

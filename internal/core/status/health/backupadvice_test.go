@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/storage/transfers"
+	"github.com/skep-dev/skep/internal/core/storage/volumeops"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/oldslots"
 )
@@ -95,6 +96,42 @@ func TestAdviceOnBackups(t *testing.T) {
 		if !strings.Contains(text, c.want) || strings.Contains(text, c.not) {
 			t.Errorf("%s: want %q and not %q in:\n%s", name, c.want, c.not, text)
 		}
+	}
+}
+
+// TestNoChoiceDuringRecovery: status advised to use the new server, where the service then started on an empty volume.
+func TestNoChoiceDuringRecovery(t *testing.T) {
+	w := newWorld(t, func(spec *api.ServiceSpec) {
+		spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true"}
+		spec.GetTask().GetContainer().Mounts = []*api.Mount{
+			{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}, {Type: api.Mount_VOLUME, Source: "other", Target: "/other"},
+		}
+	})
+	w.node(0, "n1", func(*api.Node) {})
+	w.write(func(tx *store.Tx) error {
+		slot := func(service, node, volume string) *skepv1.SlotVolumes {
+			return &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+				NodeId: node, Hostname: node, Volumes: []*skepv1.LocalVolume{{Source: volume, Name: volume, Id: volume}},
+			}}
+		}
+		return oldslots.Put(tx, slot("web", "gone", "data"), slot("old", "n1", "other"))
+	})
+	w.set(1, w.add(1, 1, "", api.TaskState_RUNNING, api.TaskState_PENDING), api.TaskState_RUNNING, api.TaskState_PENDING, "no suitable node")
+	advisesAssignment := func() bool { return strings.Contains(evaluate(t, w.input(100), at(100)).String(), "skep volume assign") }
+	assign := func() error {
+		command := volumeops.Command{Tx: store.Begin(w.state, w.state.Index()+1, at(100)), Random: rand.Reader}
+		_, err := command.Assign(&skepv1.AssignVolumesRequest{Selector: &skepv1.SlotSelector{Service: "web"}, Node: "n1"})
+		return err
+	}
+	if err := assign(); err != nil || !advisesAssignment() {
+		t.Fatalf("without a recovery, the assignment ends with %v, and status advises it: %t", err, advisesAssignment())
+	}
+	w.write(func(tx *store.Tx) error {
+		place := &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}}
+		return recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{place}})
+	})
+	if err := assign(); !strings.Contains(fmt.Sprint(err), "`skep backup skip data`") || advisesAssignment() {
+		t.Errorf("during a recovery, the assignment ends with %v, and status advises it: %t", err, advisesAssignment())
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backup/recoveries"
 	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -104,16 +103,10 @@ func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataPr
 	current := record.GetCurrent()
 	text := fmt.Sprintf("the data of %s is on node %s, which %s", volumes.SlotName(record), current.GetHostname(), volumes.Absence(s, current))
 	find := ifNodeIsLost(s, record, "", current.GetNodeId(), current.GetHostname())
-	if awaitsRecovery(s, record) { // the other remedies would compete with it
+	if len(recoveryplan.Restorable(s, record)) > 0 { // the other remedies would compete with it
 		text, find = text+". The recovery has yet to restore it: `skep backup restore --from` continues that", nil
 	}
 	return []dataProblem{copyProblem(record, problemcode.VolumeNodeMissing, current, text, find)}
-}
-
-// awaitsRecovery reports whether the recovery of the swarm would restore data of a slot, if it were continued.
-func awaitsRecovery(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
-	places := recoveries.Awaited(s, recoveries.Get(s), volumes.Service(s, record).GetSpec(), record.GetSlot())
-	return slices.ContainsFunc(places, func(p *skepv1.RecoveryPlace) bool { return recoveryplan.HasFiles(p) && p.GetError() == "" })
 }
 
 // isDisposable reports whether the copies that a slot has left behind are no problem: its service says that its data

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -96,6 +97,9 @@ func sortedBySlot(s *store.Snapshot, serviceID string) []*api.Task {
 func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service, t *api.Task) (_ dataProblem, nodeID string) {
 	slot := &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
 	undecided := func(start string, q *volumes.Question) dataProblem {
+		if len(recoveryplan.Restorable(s, slot)) > 0 { // the recovery will answer it, and is reported
+			return dataProblem{}
+		}
 		return aboutData(problemcode.VolumeUndecided, model.NameOf(service), start+", because "+q.Cause,
 			func(a remedy.Advisor) []*skepv1.Remedy { return a.Answers(slot, q) })
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backup/backups"
 	"github.com/skep-dev/skep/internal/core/backup/recoveries"
+	"github.com/skep-dev/skep/internal/core/backup/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/reruns"
 	"github.com/skep-dev/skep/internal/core/storage/hostdirs"
@@ -60,6 +61,9 @@ func (c Command) Assign(req *skepv1.AssignVolumesRequest) (r Result, err error) 
 		return r, err
 	}
 	if err := transfers.CheckAssignment(s, slot, r.Node); err != nil {
+		return r, err
+	}
+	if err := recoveryplan.CheckAssignment(s, slot, r.Node); err != nil {
 		return r, err
 	}
 	r.Assignment, err = volumes.Assign(c.Tx, c.Random, slot, r.Node)
