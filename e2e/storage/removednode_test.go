@@ -68,11 +68,10 @@ func TestRemovedNodeReturns(t *testing.T) {
 	eventually("the task runs there", func() (string, bool) { return "", s.Docker(t, "m3", "ps", "-q") != "" })
 	s.wantRows(t, "db", "orders")
 
-	// The last backup is of the copy that is dismissed.
-	before, _ := s.Skep(t, s.m, "--json", "volume", "backups", "db")
+	// The two backups above are of other copies. The assignment or the dismissal asks for a third, which may be done already.
 	s.must(t, "volume dismiss db", "")
 	eventually("the chosen copy is backed up", func() (string, bool) {
 		out, err := s.Skep(t, s.m, "--json", "volume", "backups", "db")
-		return out, err == nil && out != before
+		return out, err == nil && strings.Count(out, `"snapshot"`) > 2
 	})
 }
