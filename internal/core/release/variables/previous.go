@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // This file has the rules for the value that a variable had before its last change.
@@ -93,9 +94,14 @@ func noteChange(before, after *skepv1.StackVariables, name string, isRollback bo
 	previousHasRun := !last.GetRollback() && (previous.GetHasRun() || stillRunsPrevious)
 	replaced := &skepv1.PreviousValue{Value: value, Author: before.GetAuthors()[name], HasRun: hasRun}
 	keepsPrevious := previousHasRun && !hasRun
+	stored := after.GetValues()[name]
+	matchesServices := len(stored) >= secretspec.MinCompared && u.Runs(stored) && !u.Runs(value)
 	switch {
-	case isRollback, keepsPrevious && after.GetValues()[name] == previous.GetValue():
+	case isRollback, keepsPrevious && stored == previous.GetValue():
 		change.Rollback, change.HasRun = true, previousHasRun
+		after.Previous[name] = replaced
+	case matchesServices: // as after a rollback of the services; no further rollback must restore the value that they have left
+		change.Rollback, change.HasRun = true, true
 		after.Previous[name] = replaced
 	case keepsPrevious:
 		after.Previous[name] = &skepv1.PreviousValue{Value: previous.GetValue(), Author: previous.GetAuthor(), HasRun: true}

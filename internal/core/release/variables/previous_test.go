@@ -113,7 +113,8 @@ func TestPreviousValuesAreMasked(t *testing.T) {
 }
 
 func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
-	// A step is a value, "ok" for a deployment that succeeds, or "<" for a rollback.
+	// A step is a value, "ok" for a deployment that succeeds, "<" for a rollback, or "back" for a rollback of the
+	// services to the value "original".
 	for steps, want := range map[string]string{
 		"good ok bad worse <":               "good",
 		"good ok bad worse < < <":           "good",
@@ -125,6 +126,8 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 		"first second third < <":            "second",
 		"good ok unwanted ok < ok newer <":  "good",
 		"good ok unwanted ok < newer bad <": "good",
+
+		"original ok unnoticed ok worse ok back original <": "original",
 	} {
 		var v *skepv1.StackVariables
 		usage := variables.Usage{Now: time.Unix(1e9, 0)}
@@ -134,6 +137,9 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 			switch step {
 			case "ok":
 				usage.Succeeded, usage.Settings = usage.Now, [][]byte{[]byte("A=" + v.GetValues()["A"])}
+				continue
+			case "back":
+				usage.Settings = [][]byte{[]byte("A=original")}
 				continue
 			case "<":
 				req.Set, req.Restore = nil, []string{"A"}
