@@ -54,7 +54,7 @@ func TestVolumeBackups(t *testing.T) {
 	wantOriginal(data)
 
 	s.ExecInTask(t, "m1", "shop_db", "sh", "-c", "rm -r /data/a; echo later >/data/later")
-	s.must(t, "volume restore shop_db_data", "`skep volume revert shop_db.1` returns")
+	s.must(t, "volume restore shop_db_data", "`skep volume revert shop_db.1` goes back")
 	wantOriginal(data)
 	s.must(t, "volume revert shop_db_data", "done")
 	if got := s.ExecInTask(t, "m1", "shop_db", "cat", "/data/later"); got != "later" {

@@ -153,7 +153,7 @@ END
 	interrupt("grep -q 'restoring image' out")
 	s.eventually(t, "skep nodes")
 	s.eventually(t, "{ skep status || true; } >out; grep 'The recovery has yet to restore it' out && ! grep -E 'skep volume (re|assign)' out")
-	s.wantFailure(t, "skep volume assign app_db m1", "has yet to restore", "skep backup skip app_db")
+	s.wantFailure(t, "skep volume assign app_db m1", "has yet to restore")
 	s.wantFailure(t, restore, `^app_db +waiting .* free`, "incomplete")
 	s.Sh(t, "test ! -s log/starts; mount -o remount,size=1g "+dataRoot+"/volumes")
 	interrupt("test -n \"$(find " + dataRoot + "/volumes -type f -size +1M)\"")

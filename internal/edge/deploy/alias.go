@@ -44,12 +44,9 @@ func (p *Deployment) ownsNetwork(name string) bool {
 
 // serviceNamed returns the key of another service that the files give a name, or "".
 func (p *Deployment) serviceNamed(name string, except compose.Service) string {
-	for _, s := range p.stack.Services {
-		if s.Key != except.Key && (s.Spec.Name == name || countAliases(s.Spec)[name] > 0) {
-			return s.Key
-		}
-	}
-	return ""
+	return p.keyInFiles(func(s compose.Service) bool {
+		return s.Key != except.Key && (s.Spec.Name == name || countAliases(s.Spec)[name] > 0)
+	})
 }
 
 // hasOtherAliases reports whether a deployed service has aliases beyond those in the files, such as its present or former

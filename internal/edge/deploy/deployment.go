@@ -102,10 +102,8 @@ type Options struct {
 
 // Deployment is one deployment of a stack. Call Prepare, Plan and Run in this order, from one goroutine at a time.
 type Deployment struct {
-	// leftOut are the names of the services that Options.Only omits.
-	leftOut []string
-	// awaitedByLeftOut are the keys of the services whose completion those wait for.
-	awaitedByLeftOut []string
+	// leftOut are the services that Options.Only and Options.Except omit.
+	leftOut []compose.Service
 
 	docker *client.Client
 	skep   *skepclient.Client

@@ -9,9 +9,8 @@ import (
 
 // This file keeps the values of stored variables out of what a deployment prints. The caller masks the errors.
 
-// maskPlan masks the messages and the changes of a plan, which may end up in the log of a CI job. Images stay readable,
-// unless the plan is unattended, because viewers see that. No change shows the value of a secret, which the leader may
-// not know yet.
+// maskPlan masks the messages of a plan. The changes of an unattended one are masked too, because viewers see them. No
+// change shows the value of a secret, which the leader may not know yet.
 func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
 	mask := p.stack.Mask.Text
 	var secrets []string
@@ -32,7 +31,7 @@ func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
 		for _, change := range step.GetChanges() {
 			change.From = specdiff.WithoutSecrets(change.GetWhat(), change.GetFrom(), secrets)
 			change.To = specdiff.WithoutSecrets(change.GetWhat(), change.GetTo(), secrets)
-			if p.o.Unattended || change.GetWhat() != "image" {
+			if p.o.Unattended {
 				change.From, change.To = mask(change.GetFrom()), mask(change.GetTo())
 			}
 		}

@@ -44,6 +44,16 @@ func (p *Deployment) leavesOut(s compose.Service) bool {
 	return len(p.o.Only) > 0 && !isAmong(p.o.Only) || isAmong(p.o.Except)
 }
 
+// keyInFiles returns the key of the first service that matches, also among those that are left out, or "".
+func (p *Deployment) keyInFiles(match func(compose.Service) bool) string {
+	for _, list := range [][]compose.Service{p.stack.Services, p.leftOut} {
+		if i := slices.IndexFunc(list, match); i >= 0 {
+			return list[i].Key
+		}
+	}
+	return ""
+}
+
 // narrow removes the services that are left out, the dependencies on them, and the secrets and configs that only they use.
 // It follows the conversion of bind mounts, which depends on how all services use them.
 func (p *Deployment) narrow() {
@@ -53,11 +63,10 @@ func (p *Deployment) narrow() {
 	var others []string
 	for _, s := range p.stack.Services {
 		if p.leavesOut(s) {
-			others, p.leftOut = append(others, s.Key), append(p.leftOut, s.Spec.Name)
-			p.awaitedByLeftOut = append(p.awaitedByLeftOut, s.AfterEnd...)
+			others, p.leftOut = append(others, s.Key), append(p.leftOut, s)
+			p.stack.Inactive = append(p.stack.Inactive, s.Spec.Name)
 		}
 	}
-	p.stack.Inactive = append(p.stack.Inactive, p.leftOut...)
 	isOther := func(key string) bool { return slices.Contains(others, key) }
 	p.stack.Services = slices.DeleteFunc(p.stack.Services, p.leavesOut)
 	p.stack.Binds = slices.DeleteFunc(p.stack.Binds, func(b compose.Bind) bool { return isOther(b.Service) })

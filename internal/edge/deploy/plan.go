@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
+	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -55,7 +56,8 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 		return nil, err
 	}
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
-		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
+		isOfStep := func(s compose.Service) bool { return s.Spec.Name == step.GetName() }
+		return step.GetAction() == specdiff.PlanLeave && slices.ContainsFunc(p.leftOut, isOfStep)
 	})
 	services := map[string]*skepv1.PlannedStep{}
 	p.kept = map[objectKey]bool{}

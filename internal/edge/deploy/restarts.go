@@ -44,10 +44,9 @@ func (p *Deployment) noteUnawaited() {
 			continue
 		}
 		needsIt := func(other compose.Service) bool { return slices.Contains(other.After, s.Key) && !neverRestarts(other) }
-		if i := slices.IndexFunc(p.stack.Services, needsIt); i >= 0 {
+		if dependent := p.keyInFiles(needsIt); dependent != "" {
 			p.warn(warning.Note, fmt.Sprintf("note: services.%s.depends_on: the deployment waits only for the start of %s, and does not see "+
-				"a later failure: if that is a migration, write `%[2]s: {condition: service_completed_successfully}`",
-				p.stack.Services[i].Key, s.Key))
+				"a later failure: if that is a migration, write `%[2]s: {condition: service_completed_successfully}`", dependent, s.Key))
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 // warnOfPartners warns of affinity labels that name a service that is not in the files.
 func (p *Deployment) warnOfPartners() {
 	defined := map[string]bool{}
-	for _, s := range p.stack.Services {
+	for _, s := range slices.Concat(p.stack.Services, p.leftOut) {
 		defined[strings.ToLower(s.Spec.Name)] = true
 	}
 	for _, s := range p.stack.Services {
@@ -121,8 +121,7 @@ func (p *Deployment) runsOnce(s compose.Service) bool {
 	if s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil {
 		return false
 	}
-	awaitsIt := func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) }
-	return slices.Contains(p.awaitedByLeftOut, s.Key) || slices.ContainsFunc(p.stack.Services, awaitsIt)
+	return p.keyInFiles(func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) }) != ""
 }
 
 // markRunOnce returns a spec with workload.RunOnceLabel, unless it sets that label.

@@ -51,21 +51,24 @@ func TestEmptyDotEnvNeedsConsent(t *testing.T) {
 	}
 }
 
-func TestPlanHidesStoredValues(t *testing.T) {
+func TestChangesHideStoredValues(t *testing.T) {
 	const file = `services: {cache: {image: 'redis:${TAG}', command: '--requirepass ${PW}', healthcheck: {test: 'ping -a ${PW}'}}}`
 	s := newTeams(t)
-	before := map[string]string{"TAG": "7.4.1-alpine", "PW": "first4Password"}
-	first, _ := s.planProject(file, "", compose.Stored{Values: before})
-	if err := first.Start(s.as("anna")); err != nil {
-		t.Fatal(err)
+	var plan *skepv1.StackPlan
+	for _, values := range []map[string]string{{"TAG": "7.4-alpine", "PW": "first4Password"}, {"TAG": "8.0-alpine", "PW": "second4Password"}} {
+		must[*skepv1.SetVariablesResponse](t)(s.skep.SetVariables(s.as("anna"), &skepv1.SetVariablesRequest{Stack: "shop", Set: values}))
+		var d *deploy.Deployment
+		d, plan = s.planProject(file, "", compose.Stored{Values: values})
+		if err := d.Start(s.as("anna")); err != nil {
+			t.Fatal(err)
+		}
 	}
-	after := map[string]string{"TAG": "8.0.2-alpine", "PW": "second4Password"}
-	_, plan := s.planProject(file, "", compose.Stored{Values: after, Previous: before})
-	if text := fmt.Sprint(plan); strings.Contains(text, "4Password") || !strings.Contains(text, "--requirepass <PW>") {
-		t.Errorf("the plan does not hide the passwords: %s", text)
-	}
-	if text := fmt.Sprint(plan); !strings.Contains(text, "redis:8.0.2-alpine") {
-		t.Errorf("the plan lacks the image: %s", text)
+	revisions := must[*skepv1.ListRevisionsResponse](t)(
+		s.skep.ServiceHistory(s.as("anna"), &skepv1.ListRevisionsRequest{ServiceId: s.service("shop_cache").GetId()}))
+	for _, text := range []string{plan.String(), revisions.String()} {
+		if strings.Contains(text, "4Password") || !strings.Contains(text, "--requirepass <PW>") || !strings.Contains(text, "redis:8.0-alpine") {
+			t.Errorf("want the image, and no password: %s", text)
+		}
 	}
 }
 

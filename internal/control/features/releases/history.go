@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -12,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/variables"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/status/health"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -74,10 +77,17 @@ func numbered(service *api.Service, list []history.Revision, number uint64) (his
 	return list[i], nil
 }
 
-// settingChanges returns the differences between two specs of a service.
+// settingChanges returns the differences between two specs of a service. They may end up in the log of a CI job, so only
+// that of the image has the values of stored variables.
 func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChange {
 	var list []*skepv1.SettingChange
+	mask := sync.OnceValue(func() variables.Mask {
+		return variables.MaskOf(variables.Records().Get(s, stackname.FromLabel(from.GetAnnotations())))
+	})
 	for _, d := range history.ChangesWithoutSecrets(s, from, to) {
+		if d.What != "image" {
+			d.From, d.To = mask().Text(d.From), mask().Text(d.To)
+		}
 		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
 	return append(list, versions.Changes(s, from, to)...)

@@ -64,6 +64,20 @@ func TestLostNodesAreForgotten(t *testing.T) {
 	want("data on new", "old on lost", "other on removed") // a service that returns must not start empty
 }
 
+// TestSkipOfNamesake: the advice for a failed restore names the volume, whose name its service may have too.
+func TestSkipOfNamesake(t *testing.T) {
+	for failure, wantSkipped := range map[string]bool{"": false, "the backup is damaged": true} {
+		place := &skepv1.RecoveryPlace{Name: "db", NodeId: "lost", Backup: &skepv1.BackupLocator{Snapshot: "aa"}, Error: failure}
+		s := changed(t, store.Empty(), func(tx *store.Tx) error {
+			service := &api.Service{Id: "id", Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: "db"}}}
+			return errors.Join(tx.Create(service), recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{place}}))
+		})
+		if _, err := recoveryplan.Skip(store.Begin(s, s.Index()+1, time.Now()), rand.Reader, "db"); (err == nil) != wantSkipped {
+			t.Errorf("with the failure %q: %v", failure, err)
+		}
+	}
+}
+
 // TestEarlierImages: a recovery left out the images of earlier releases. They must not take the tag of the current one.
 func TestEarlierImages(t *testing.T) {
 	spec := func(image string) *api.ServiceSpec {

@@ -40,20 +40,19 @@ func AwaitsRestores(s *store.Snapshot, r *skepv1.Recovery) bool {
 	return slices.ContainsFunc(r.GetPlaces(), isAwaited) || slices.ContainsFunc(r.GetImages(), recoveries.IsDue)
 }
 
-// Restorable returns the places of a slot that the recovery would restore, if it were continued.
-func Restorable(s *store.Snapshot, slot volumes.Slot) []*skepv1.RecoveryPlace {
+// Unrestored returns the places of a slot that the recovery has yet to restore, including those whose restore has failed.
+func Unrestored(s *store.Snapshot, slot volumes.Slot) []*skepv1.RecoveryPlace {
 	places := recoveries.Awaited(s, recoveries.Get(s), volumes.Service(s, slot).GetSpec(), slot.GetSlot())
-	return slices.DeleteFunc(places, func(p *skepv1.RecoveryPlace) bool { return !HasFiles(p) || p.GetError() != "" })
+	return slices.DeleteFunc(places, func(p *skepv1.RecoveryPlace) bool { return !HasFiles(p) && p.GetError() == "" })
 }
 
-// CheckAssignment refuses to give a slot a node without its data, while the recovery can still restore that. The recovery
+// CheckAssignment refuses to give a slot a node without its data, while the recovery has yet to restore that. The recovery
 // would take the new, empty volume for the user's choice.
 func CheckAssignment(s *store.Snapshot, slot volumes.Slot, node *api.Node) error {
-	for _, p := range Restorable(s, slot) {
+	for _, p := range Unrestored(s, slot) {
 		if !recoveries.IsDirectory(p) && !volumes.HasDataOn(s, p.GetName(), node.GetId()) {
 			return model.Errorf(model.Precondition, "node %s is not known to have volume %s, which the recovery has yet to restore: "+
-				"continue that with `skep backup restore --from`. To do without its backup, first run `skep backup skip %[2]s`",
-				model.NodeName(node), p.GetName())
+				"`skep backup restore --from` continues that, and says what it needs", model.NodeName(node), p.GetName())
 		}
 	}
 	return nil
@@ -191,7 +190,9 @@ func Skip(tx *store.Tx, random io.Reader, name string) (skipped []*skepv1.Recove
 	r, service := recoveries.Get(s), serviceNamed(s, name)
 	for _, p := range r.GetPlaces() {
 		isOfService := service != nil && !HasFiles(p) && p.GetError() == "" && recoveries.Uses(r, p, service.GetSpec(), 0)
-		if !recoveries.IsPending(p) || !isOfService && (service != nil || p.GetName() != strings.TrimRight(name, "/")) {
+		// The name of a service stands for its namesake volume only once the restore of that has failed.
+		isNamed := p.GetName() == strings.TrimRight(name, "/") && (service == nil || p.GetError() != "")
+		if !recoveries.IsPending(p) || !isOfService && !isNamed {
 			continue
 		}
 		if t := Running(s, p); t != nil {

@@ -95,7 +95,8 @@ func noteChange(before, after *skepv1.StackVariables, name string, isRollback bo
 	replaced := &skepv1.PreviousValue{Value: value, Author: before.GetAuthors()[name], HasRun: hasRun}
 	keepsPrevious := previousHasRun && !hasRun
 	stored := after.GetValues()[name]
-	matchesServices := len(stored) >= secretspec.MinCompared && u.Runs(stored) && !u.Runs(value)
+	isDistinctive := len(stored) >= secretspec.MinCompared && !secretspec.IsWord(stored) // so not in a spec by coincidence
+	matchesServices := isDistinctive && u.Runs(stored) && !u.Runs(value) && !u.Runs(previous.GetValue())
 	switch {
 	case isRollback, keepsPrevious && stored == previous.GetValue():
 		change.Rollback, change.HasRun = true, previousHasRun

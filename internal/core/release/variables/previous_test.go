@@ -114,7 +114,7 @@ func TestPreviousValuesAreMasked(t *testing.T) {
 
 func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 	// A step is a value, "ok" for a deployment that succeeds, "<" for a rollback, or "back" for a rollback of the
-	// services to the value "original".
+	// services to the value "first-1".
 	for steps, want := range map[string]string{
 		"good ok bad worse <":               "good",
 		"good ok bad worse < < <":           "good",
@@ -127,7 +127,8 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 		"good ok unwanted ok < ok newer <":  "good",
 		"good ok unwanted ok < newer bad <": "good",
 
-		"original ok unnoticed ok worse ok back original <": "original",
+		"first-1 ok unnoticed ok worse ok back first-1 <": "first-1",
+		"first-1-and-more ok bad first-1 <":               "first-1-and-more",
 	} {
 		var v *skepv1.StackVariables
 		usage := variables.Usage{Now: time.Unix(1e9, 0)}
@@ -139,7 +140,7 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 				usage.Succeeded, usage.Settings = usage.Now, [][]byte{[]byte("A=" + v.GetValues()["A"])}
 				continue
 			case "back":
-				usage.Settings = [][]byte{[]byte("A=original")}
+				usage.Settings = [][]byte{[]byte("A=first-1")}
 				continue
 			case "<":
 				req.Set, req.Restore = nil, []string{"A"}

@@ -117,7 +117,9 @@ func TestNoChoiceDuringRecovery(t *testing.T) {
 		return oldslots.Put(tx, slot("web", "gone", "data"), slot("old", "n1", "other"))
 	})
 	w.set(1, w.add(1, 1, "", api.TaskState_RUNNING, api.TaskState_PENDING), api.TaskState_RUNNING, api.TaskState_PENDING, "no suitable node")
-	advisesAssignment := func() bool { return strings.Contains(evaluate(t, w.input(100), at(100)).String(), "skep volume assign") }
+	advisesAssignment := func() bool {
+		return strings.Contains(evaluate(t, w.input(100), at(100)).String(), "skep volume assign")
+	}
 	assign := func() error {
 		command := volumeops.Command{Tx: store.Begin(w.state, w.state.Index()+1, at(100)), Random: rand.Reader}
 		_, err := command.Assign(&skepv1.AssignVolumesRequest{Selector: &skepv1.SlotSelector{Service: "web"}, Node: "n1"})
@@ -126,12 +128,14 @@ func TestNoChoiceDuringRecovery(t *testing.T) {
 	if err := assign(); err != nil || !advisesAssignment() {
 		t.Fatalf("without a recovery, the assignment ends with %v, and status advises it: %t", err, advisesAssignment())
 	}
-	w.write(func(tx *store.Tx) error {
-		place := &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}}
-		return recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{place}})
-	})
-	if err := assign(); !strings.Contains(fmt.Sprint(err), "`skep backup skip data`") || advisesAssignment() {
-		t.Errorf("during a recovery, the assignment ends with %v, and status advises it: %t", err, advisesAssignment())
+	for _, failure := range []string{"", "the target does not respond"} {
+		w.write(func(tx *store.Tx) error {
+			place := &skepv1.RecoveryPlace{Name: "data", NodeId: "gone", Backup: &skepv1.BackupLocator{Snapshot: "aa"}, Error: failure}
+			return recoveries.Put(tx, rand.Reader, &skepv1.Recovery{Places: []*skepv1.RecoveryPlace{place}})
+		})
+		if err := assign(); !strings.Contains(fmt.Sprint(err), "has yet to restore") || advisesAssignment() {
+			t.Errorf("with the failure %q, the assignment ends with %v, and status advises it: %t", failure, err, advisesAssignment())
+		}
 	}
 }
 

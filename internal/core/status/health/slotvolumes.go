@@ -103,7 +103,8 @@ func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataPr
 	current := record.GetCurrent()
 	text := fmt.Sprintf("the data of %s is on node %s, which %s", volumes.SlotName(record), current.GetHostname(), volumes.Absence(s, current))
 	find := ifNodeIsLost(s, record, "", current.GetNodeId(), current.GetHostname())
-	if len(recoveryplan.Restorable(s, record)) > 0 { // the other remedies would compete with it
+	hasNotFailed := func(p *skepv1.RecoveryPlace) bool { return p.GetError() == "" }
+	if slices.ContainsFunc(recoveryplan.Unrestored(s, record), hasNotFailed) { // the other remedies would compete with it
 		text, find = text+". The recovery has yet to restore it: `skep backup restore --from` continues that", nil
 	}
 	return []dataProblem{copyProblem(record, problemcode.VolumeNodeMissing, current, text, find)}

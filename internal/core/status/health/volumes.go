@@ -97,7 +97,7 @@ func sortedBySlot(s *store.Snapshot, serviceID string) []*api.Task {
 func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service, t *api.Task) (_ dataProblem, nodeID string) {
 	slot := &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
 	undecided := func(start string, q *volumes.Question) dataProblem {
-		if len(recoveryplan.Restorable(s, slot)) > 0 { // the recovery will answer it, and is reported
+		if len(recoveryplan.Unrestored(s, slot)) > 0 { // the recovery will answer it, and is reported
 			return dataProblem{}
 		}
 		return aboutData(problemcode.VolumeUndecided, model.NameOf(service), start+", because "+q.Cause,

@@ -127,23 +127,23 @@ func adviseImage(a *cmdutil.App, err error, target, program string) error {
 // findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "". The slot of a
 // global service is a node, whose ID it returns.
 func findService(ctx context.Context, d *client.Client, typed string) (_ swarm.Service, slot string, _ error) {
-	name := typed
-	s, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
-	if dot := strings.LastIndexByte(typed, '.'); errdefs.IsNotFound(err) && dot > 0 {
-		name, slot = typed[:dot], typed[dot+1:]
-		s, err = d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
-	}
+	name, slot, _ := strings.Cut(typed, ".") // the name of a node may have dots, but not that of a service
+	s, err := d.ServiceInspect(ctx, cmp.Or(name, typed), client.ServiceInspectOptions{})
 	if err != nil {
 		return swarm.Service{}, "", fmt.Errorf("look for service %s: %w", name, err)
 	}
-	if slot == "" || s.Service.Spec.Mode.Global == nil {
-		return s.Service, slot, nil
+	isGlobal := s.Service.Spec.Mode.Global != nil || s.Service.Spec.Mode.GlobalJob != nil
+	switch {
+	case isGlobal && slot != "":
+		node, err := d.NodeInspect(ctx, slot, client.NodeInspectOptions{})
+		if err != nil {
+			return swarm.Service{}, "", fmt.Errorf("look for the node of %s: %w", typed, err)
+		}
+		return s.Service, node.Node.ID, nil
+	case strings.Contains(slot, "."): // as in the name of a task
+		return swarm.Service{}, "", fmt.Errorf("look for service %s: %w", typed, errdefs.ErrNotFound)
 	}
-	node, err := d.NodeInspect(ctx, slot, client.NodeInspectOptions{})
-	if err != nil {
-		return swarm.Service{}, "", fmt.Errorf("look for the node of %s: %w", typed, err)
-	}
-	return s.Service, node.Node.ID, nil
+	return s.Service, slot, nil
 }
 
 // pickTask returns the running task that the user named. If several match, it prefers one on the given node.

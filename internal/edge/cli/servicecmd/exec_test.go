@@ -70,7 +70,7 @@ func TestExecOnNode(t *testing.T) {
 	clitest.Must(t, host, "deploy", "--resolve-image=never", clitest.WriteCompose(t,
 		"name: s\nservices: {a: {image: x, deploy: {mode: global, update_config: {monitor: 1ms}}}}\n"))
 	// The fake swarm has one node, which it returns for any name.
-	if out, err := clitest.Run(t, host, "exec", "s_a.server", "ls"); out != "ran on c\n" {
+	if out, err := clitest.Run(t, host, "exec", "s_a.server.example", "ls"); out != "ran on c\n" {
 		t.Errorf("%q, %v", out, err)
 	}
 }

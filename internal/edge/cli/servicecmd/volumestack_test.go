@@ -32,7 +32,7 @@ func TestVolumeCommandsOnStacks(t *testing.T) {
 		{command: "restore shop", want: "from backup 4f2a91c7 of 2026-12-", fails: true}, // it asks
 		{command: "restore shop --plan", want: "restore of volume shop_web"},
 		{command: "restore shop --backup 4f2a", want: "shop is a stack", fails: true},
-		{command: "restore shop -y", db: done, web: done, want: "`skep volume revert shop` returns"},
+		{command: "restore shop -y", db: done, web: done, want: "`skep volume revert shop` goes back"},
 		{command: "restore shop -y", db: failed, web: failed, want: "no data was changed", fails: true},
 		{command: "restore shop -y", db: done, web: failed, want: "disk full), so its services with data stay stopped", fails: true},
 		{command: "restore shop -y", namesake: "shop.1", want: "add --stack for the stack, or write shop.1", fails: true},
