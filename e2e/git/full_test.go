@@ -21,7 +21,7 @@ func TestWebAppFromGit(t *testing.T) {
 	url, credentials := f.ServeHTTPS(t)
 	messages := f.notifications(t, "webapp")
 	f.Push(t, "First")
-	f.Sh(t, strings.Replace(f.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy --wait",
+	f.Sh(t, strings.Replace(f.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy",
 		"skep allow builds --stack webapp; skep git add webapp "+url+credentials, 1))
 	const home = "https://webapp.localhost/"
 	w.WantPage(t, home, `"release":"1"`)

@@ -21,7 +21,7 @@ services:
     deploy: {replicas: 1, update_config: {monitor: 1s}}
 `
 
-// TestWaitEndsForChoice follows the advice of `skep scale` for a converted directory, which leads to a choice of a copy.
+// TestWaitEndsForChoice gives a converted directory two copies with `docker service scale`. Sharing it then needs a choice.
 func TestWaitEndsForChoice(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
@@ -29,7 +29,10 @@ func TestWaitEndsForChoice(t *testing.T) {
 	s.LoadImages(t)
 	p := s.NewProject(t, "shop", uploads)
 	p.Must(t, "", harness.DeployAndWait+" --copy-files")
-	p.Must(t, "", "scale shop_web=2", "set deploy.replicas in the compose file")
+	if out, err := p.Skep(t, "", "scale", "shop_web=2"); err == nil || !strings.Contains(out, "needs consent") {
+		t.Fatal(harness.Unexpected(out, err))
+	}
+	s.Docker(t, "m1", "service", "scale", "shop_web=2")
 
 	file, err := os.ReadFile(filepath.Join(p.Dir, "compose.yaml"))
 	if err != nil {
