@@ -23,7 +23,7 @@ func TestBenchPush(t *testing.T) {
 	w := harness.NewSwarm(t, 1, 0).NewWebApp(t)
 	g := newGiteaForge(t, newForge(t, w.Example, w.Visitor))
 	g.push(t, "First")
-	g.Sh(t, strings.Replace(g.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy --wait",
+	g.Sh(t, strings.Replace(g.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy",
 		"skep allow builds --stack webapp; skep git add webapp "+g.source, 1))
 	g.addHook(t, g.Sh(t, "skep ui serve --hooks-only "+hookHost+"; skep git hook webapp"))
 	deliveries := g.observeHooks(t)
