@@ -35,7 +35,7 @@ func TestWebAppFromGit(t *testing.T) {
 		f.await(t, "m1", "webapp", second+" Second (Test Author): deployed")
 		f.Sh(t, `echo 'raise KeyError("DATABASE")' >>app.py`)
 		bad := f.Push(t, "Bad")
-		f.WantFailure(t, "skep git sync webapp", "KeyError", "rolled back: webapp_web, webapp_worker; not")
+		f.WantFailure(t, "skep git sync webapp", "KeyError", "rolled back: webapp_cleanup, webapp_web, webapp_worker; not")
 		f.await(t, "m1", "webapp", second+" Second", "commit "+bad+" failed")
 		for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, bad+" Bad, by Test Author: rolled back"); {
 			select {
