@@ -160,7 +160,8 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove services of the stack that are not in the files")
 	c.Flags().StringSliceVar(&o.Only, "service", nil, "deploy only this service, without its dependencies (repeatable)")
 	c.Flags().StringSliceVar(&o.Except, "except", nil, "leave this service as it is, and do not wait for it (repeatable)")
-	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with the values of ${NAME}, in place of .env; does not replace env_file (repeatable)")
+	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil,
+		"file with the values of ${NAME}, in place of .env; does not replace env_file (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	c.Flags().StringArrayVar(&o.load, "load", nil, "load the images of this archive onto this node first (repeatable)")
 	c.Flags().BoolVar(&o.RegistryAuth, "with-registry-auth", false,
