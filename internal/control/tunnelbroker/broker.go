@@ -81,7 +81,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	return nil
 }
 
-func errStopped() error { return status.Error(codes.Aborted, "the swarm's leader changed") }
+// errStopped lets callers try again: the next term may be about to begin, also on this manager.
+func errStopped() error { return status.Error(codes.Unavailable, "the swarm's leader changed") }
 
 // Listen streams to the calling node the tunnels that it should accept.
 func (b *Broker) Listen(_ *skepv1.ListenTunnelsRequest, stream skepv1.Tunnels_ListenServer) error {

@@ -381,3 +381,14 @@ func BenchmarkTunnel(b *testing.B) {
 		}
 	}
 }
+
+// TestOutsideTermIsTransient: a move was given up if its controller had started before the broker, or outlived it.
+func TestOutsideTermIsTransient(t *testing.T) {
+	inTerm(t, func(r *rig) {
+		r.stop()
+		synctest.Wait()
+		if _, err := tunnel.Open(r.Context(), r.conn, "n1", "echo"); model.KindOf(err) != model.Unavailable {
+			r.Errorf("got %v, of the kind %v", err, model.KindOf(err))
+		}
+	})
+}
