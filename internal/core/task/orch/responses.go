@@ -50,7 +50,7 @@ func (w *work) monitors(slots []*slot) bool {
 	})
 }
 
-// failedRoute describes a route that worked before the rollout and mostly fails on its tasks, or returns "". A return to
+// failedRoute describes a route that worked before the rollout and mostly fails on its tasks, or returns "". A rollback to
 // an earlier revision is never judged.
 func (w *work) failedRoute(again bool) string {
 	r := w.rollout
@@ -74,6 +74,6 @@ func (w *work) failedRoute(again bool) string {
 	if failed == nil {
 		return ""
 	}
-	return fmt.Sprintf("the route %s fails on the new tasks: %d of %d responses were 5xx, for paths that worked on the old ones",
+	return fmt.Sprintf("the route %s fails on the new tasks: %d of %d responses were 5xx, and it worked on the old ones",
 		failed.GetRoute(), failed.GetFailures(), failed.GetResponses())
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Regression returns a route that worked on the old tasks of a service and mostly fails on the new ones, or nil. Its
-// counts are those of the new tasks, for the paths that worked.
+// counts are those of the new tasks, for the paths that were judged.
 //
 // Each path has one vote, however often it is requested, so that no client decides by repeating a request. If again is
 // set, the route has failed before, and its responses count for as long as they do in Failing.
@@ -42,6 +42,8 @@ func Regression(before, after []*skepv1.RouteResponses, again bool) *skepv1.Fail
 type baseline struct {
 	urls  map[uint64]bool
 	paths map[uint64]tally // of their URLs
+	// routes has a tally of the paths of each address.
+	routes map[string]tally
 }
 
 func newBaseline(list []*skepv1.RouteResponses) baseline {
@@ -49,12 +51,13 @@ func newBaseline(list []*skepv1.RouteResponses) baseline {
 	type served struct {
 		version uint64
 		age     float64
+		route   string
 	}
 	last := map[uint64]served{}
 	for _, r := range list {
 		for _, u := range r.GetUrls() {
 			if s, known := last[u.GetPath()]; !known || u.GetOutcomes().GetAge() < s.age {
-				last[u.GetPath()] = served{r.GetSpecVersion(), u.GetOutcomes().GetAge()}
+				last[u.GetPath()] = served{r.GetSpecVersion(), u.GetOutcomes().GetAge(), r.GetRoute()}
 			}
 		}
 	}
@@ -76,7 +79,7 @@ func newBaseline(list []*skepv1.RouteResponses) baseline {
 			outage = min(outage, u.GetOutcomes().GetAge())
 		}
 	}
-	b := baseline{map[uint64]bool{}, map[uint64]tally{}}
+	b := baseline{map[uint64]bool{}, map[uint64]tally{}, map[string]tally{}}
 	for url, u := range latest {
 		vote := tallyOf(u.GetOutcomes()).vote()
 		if lastFailed(u) || u.GetOutcomes().GetAge() > outage {
@@ -84,7 +87,26 @@ func newBaseline(list []*skepv1.RouteResponses) baseline {
 		}
 		b.urls[url], b.paths[u.GetPath()] = !vote.fails(), b.paths[u.GetPath()].plus(vote)
 	}
+	for path, urls := range b.paths {
+		route := last[path].route
+		b.routes[route] = b.routes[route].plus(urls.vote())
+	}
 	return b
+}
+
+// judgesNewPaths reports whether the paths that the old tasks have not had count against a route: it worked, and now
+// most of all its responses fail, and none of the compared paths works.
+func (b baseline) judgesNewPaths(route []*skepv1.RouteResponses, compared map[uint64]comparison) bool {
+	for _, c := range compared {
+		if !c.urls.fails() {
+			return false
+		}
+	}
+	var all tally
+	for _, r := range route {
+		all = all.plus(sinceRecovery(r.GetOutcomes()))
+	}
+	return b.routes[route[0].GetRoute()].works() && all.fails()
 }
 
 // sinceRecovery counts the responses of a URL. If the last few have succeeded, it omits the failures before them.
@@ -114,7 +136,7 @@ func recovered(route []*skepv1.RouteResponses) map[uint64]bool {
 	return paths
 }
 
-// comparison is how a path that worked does on the new tasks.
+// comparison is how a path does on the new tasks.
 type comparison struct {
 	urls, responses tally
 	// evidence is the number of failures that count towards enough.
@@ -122,7 +144,8 @@ type comparison struct {
 }
 
 // compare returns the comparisons for a route, by path. A path is judged by the URLs that worked. Only if the new tasks
-// have had none of them, it is judged by those with other queries, of which each counts once.
+// have had none of them, it is judged by those with other queries, of which each counts once. So does a new path, on a
+// site whose requests rarely repeat one.
 func (b baseline) compare(route []*skepv1.RouteResponses, maxAge float64) map[uint64]comparison {
 	type key struct{ path, url uint64 }
 	urls := map[key]tally{}
@@ -133,7 +156,7 @@ func (b baseline) compare(route []*skepv1.RouteResponses, maxAge float64) map[ui
 			}
 		}
 	}
-	same, other := map[uint64]comparison{}, map[uint64]comparison{}
+	same, other, fresh := map[uint64]comparison{}, map[uint64]comparison{}, map[uint64]comparison{}
 	add := func(c comparison, t tally, evidence uint32) comparison {
 		return comparison{c.urls.plus(t.vote()), c.responses.plus(t), c.evidence + evidence}
 	}
@@ -143,10 +166,17 @@ func (b baseline) compare(route []*skepv1.RouteResponses, maxAge float64) map[ui
 		case worked:
 			same[k.path] = add(same[k.path], t, t.failed)
 		case well[k.path] && t.fails():
-		case !known && 2*b.paths[k.path].failed < b.paths[k.path].all:
+		case !known && b.paths[k.path].works():
 			other[k.path] = add(other[k.path], t, t.vote().failed)
+		case b.paths[k.path].all == 0:
+			c := add(fresh[k.path], t, t.vote().failed)
+			c.evidence = min(c.evidence, 1) // whatever its queries
+			fresh[k.path] = c
 		}
 	}
 	maps.Copy(other, same)
+	if b.judgesNewPaths(route, other) {
+		maps.Copy(other, fresh)
+	}
 	return other
 }

@@ -38,6 +38,8 @@ func (t tally) plus(o tally) tally { return tally{t.all + o.all, t.failed + o.fa
 
 func (t tally) fails() bool { return 2*t.failed > t.all }
 
+func (t tally) works() bool { return 2*t.failed < t.all }
+
 // vote returns a tally of one thing, which has failed if most of t has.
 func (t tally) vote() tally {
 	if t.fails() {

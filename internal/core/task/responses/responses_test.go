@@ -74,6 +74,35 @@ func TestRegression(t *testing.T) {
 	}
 }
 
+func TestRegressionOfNewPaths(t *testing.T) {
+	const failures = "xxxxxxxxxxxx"
+	var items string
+	for i := range len(failures) {
+		items += fmt.Sprintf(" /item/%d=x", i)
+	}
+	for _, c := range []struct {
+		// all are the last responses of the route, including those with a status 4xx.
+		name, before, after, all string
+		fails                    bool
+	}{
+		{"each request has another path", "/item/a=. /item/b=.", items, failures, true},
+		{"the only known path fails too", "/=.", items + " /=x", failures, true},
+		{"a known path works", "/=.", items + " /=.", failures, false},
+		{"one new path is repeated", "/=.", "/new=" + failures, failures, false},
+		{"one new path has many queries", "/=.", strings.ReplaceAll(items, "/item/", "/new?"), failures, false},
+		{"a scanner mostly gets 404", "/=.", items, strings.Repeat("..x", 10), false},
+		{"the new tasks have recovered", "/item/a=.", items + " /a=. /b=. /c=.", failures + "...", false},
+		{"the old tasks failed too", "/item/a=x /item/b=x /=.", items, failures, false},
+		{"the old tasks had no requests", "", items, failures, false},
+	} {
+		after := urls(c.after)
+		after[0].Outcomes = outcomes(c.all, 0)
+		if got := Regression(urls(c.before), after, false); (got != nil) != c.fails {
+			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
 func TestFailing(t *testing.T) {
 	at := func(version uint64, responses string, age float64) *skepv1.RouteResponses {
 		return &skepv1.RouteResponses{Route: "shop.test", SpecVersion: version, Outcomes: outcomes(responses, age)}
