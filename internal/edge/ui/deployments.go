@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/phrase"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 )
 
@@ -158,7 +159,7 @@ func deploymentPage(v *view) []section {
 		return !isInOutcome && slices.Contains(s.problems, p)
 	})
 	problems.Title = "Problems of the stack"
-	outcome := slices.Concat(v.progressNotice(d), v.outcomeNotice(d), v.regressionNotice(d), v.variablesNotice(stack))
+	outcome := slices.Concat(v.progressNotice(d), v.outcomeNotice(d), regressionNotice(d, s.problems), v.variablesNotice(stack))
 	further := slices.Concat(v.runbookNotice(d), warningsNotice(d))
 	return []section{head, notices("outcome", outcome...), problems, notices("further", further...), v.deploymentLogCard(d)}
 }
@@ -213,9 +214,12 @@ func (v *view) progressNotice(d *skepv1.DeploymentSummary) []notice {
 }
 
 // regressionNotice says what has failed soon after a deployment. While that lasts, it is among the problems.
-func (v *view) regressionNotice(d *skepv1.DeploymentSummary) []notice {
+func regressionNotice(d *skepv1.DeploymentSummary, problems []*skepv1.Problem) []notice {
+	isReport := func(p *skepv1.Problem) bool {
+		return p.GetCode() == problemcode.ReleaseUnstable && p.GetDeploymentId() == d.GetId()
+	}
 	r := d.GetRegression()
-	if r == nil || deployments.IsRegressed(v.s, d, v.now) {
+	if r == nil || slices.ContainsFunc(problems, isReport) {
 		return nil
 	}
 	return []notice{{State: Warning, Title: "The release was unstable", Lines: []cell{

@@ -14,6 +14,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
@@ -78,6 +79,12 @@ func (r Revision) AsStack() StackRevision {
 }
 
 func (r Revision) isRollback() bool { return r.Restores || r.Who == AutomaticRollback }
+
+// IsRolledBack reports whether the last change of a service is a rollback, and was made after a time.
+func IsRolledBack(s *store.Snapshot, serviceID string, since time.Time) bool {
+	list := Of(s, serviceID)
+	return len(list) > 0 && list[0].isRollback() && list[0].At.AsTime().After(since)
+}
 
 // place returns one of the Kept resources that can hold a revision of a service, and its name.
 func place(s *store.Snapshot, serviceID string, index uint64) (r *api.Resource, name string) {

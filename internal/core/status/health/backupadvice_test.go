@@ -33,7 +33,7 @@ func TestAdviceOnBackups(t *testing.T) {
 	for name, c := range map[string]struct {
 		node, schedule string
 		status         *skepv1.BackupStatus
-		accepted       bool
+		accepted, lost bool
 		awaited        *skepv1.RecoveryPlace
 		want, not      string
 	}{
@@ -43,6 +43,10 @@ func TestAdviceOnBackups(t *testing.T) {
 		"former dump": {
 			node: "gone", schedule: "@daily", status: status("old", true),
 			want: "`skep volume dump old.1 -o FILE`, then run `skep volume release web.1`", not: ended,
+		},
+		"dump of a deleted volume": {
+			node: "n1", schedule: "@daily", status: status("web", true), lost: true,
+			want: "`skep volume dump web.1 -o FILE`, then run `skep volume assign web.1 n1`", not: "skep volume restore",
 		},
 		"pending recovery": {
 			node: "gone", schedule: "@daily", status: status("web", false),
@@ -72,7 +76,7 @@ func TestAdviceOnBackups(t *testing.T) {
 		var slots []*skepv1.SlotVolumes
 		for _, service := range []string{"old", "web"} {
 			slots = append(slots, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
-				NodeId: c.node, Hostname: c.node, Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
+				NodeId: c.node, Hostname: c.node, Lost: c.lost, Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
 			}})
 		}
 		errs = append(errs, oldslots.Put(tx, slots...))

@@ -9,8 +9,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/status/timeline"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
@@ -40,8 +42,21 @@ func (e *evaluation) siblingWasDown(v *service, since time.Time) bool {
 	stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
 	return stack != "" && slices.ContainsFunc(e.services, func(other *service) bool {
 		sibling := other != v && stackname.FromLabel(other.record.GetSpec().GetAnnotations()) == stack
-		return sibling && !model.IsJob(other.record.GetSpec()) && (e.downBefore(other, since) || e.wasJustDown(other, since))
+		if !sibling || model.IsJob(other.record.GetSpec()) {
+			return false
+		}
+		return e.downBefore(other, since) || e.wasJustDown(other, since) || e.lackedData(other, since)
 	})
+}
+
+// lackedData reports whether a service was waiting for its data at a time. The timeline still knows that after a restore
+// or an update has replaced its tasks.
+func (e *evaluation) lackedData(v *service, at time.Time) bool {
+	if v.record.GetSpec().GetTask().GetContainer().GetMounts() == nil { // which saves reading the timeline
+		return false
+	}
+	return timeline.HadProblem(e.State, v.GetName(), problemcode.VolumeWaiting, at) ||
+		timeline.HadProblem(e.State, v.GetName(), problemcode.VolumeNodeMissing, at)
 }
 
 // downBefore reports whether a service has had no task since shortly before a time, or lost its node at any time. A

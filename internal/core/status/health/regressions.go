@@ -139,13 +139,30 @@ func regressionProblems(e *evaluation) (list []*skepv1.Problem) {
 			continue
 		}
 		for _, d := range deployments.Summaries(e.State, stack) {
-			if deployments.IsRegressed(e.State, d, e.now) {
+			if deployments.IsRegressed(e.State, d, e.now) && !e.routeIsRepaired(d) {
 				e.validUntil = model.Earlier(e.validUntil, deployments.WatchedUntil(d))
 				list = append(list, e.regressionProblem(d))
 			}
 		}
 	}
 	return list
+}
+
+// routeIsRepaired reports whether the route of a regression has stopped failing after the rollback of a service. The
+// other services of the deployment may still have their versions from it.
+func (e *evaluation) routeIsRepaired(d *skepv1.DeploymentSummary) bool {
+	r := d.GetRegression()
+	if !r.GetOfRoute() {
+		return false
+	}
+	hasRollback := false
+	for service := range e.State.ServicesOfStack(d.GetStack()) {
+		if len(e.failingRoutes(service)) > 0 {
+			return false
+		}
+		hasRollback = hasRollback || history.IsRolledBack(e.State, service.GetId(), timeOf(r.GetFirstAt()))
+	}
+	return hasRollback
 }
 
 func (e *evaluation) regressionProblem(d *skepv1.DeploymentSummary) *skepv1.Problem {

@@ -239,3 +239,52 @@ func TestLaterMigrationClearsTheRelease(t *testing.T) {
 		}
 	}
 }
+
+// addSibling adds the service db, which has a volume, to the stack.
+func (w *shop) addSibling(second int, by history.Author) {
+	w.write(second, func(tx *store.Tx) error {
+		db := &api.Service{Id: "db", Spec: model.Clone(w.state.Service("s").GetSpec())}
+		db.Spec.Annotations.Name, db.Spec.GetReplicated().Replicas = "db", 0
+		db.Spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
+		return errors.Join(tx.Create(db), history.Record(tx, by))
+	})
+}
+
+func TestCrashWhileDatabaseLacksItsData(t *testing.T) {
+	for code, isBlamed := range map[string]bool{
+		problemcode.VolumeWaiting: false, problemcode.VolumeNodeMissing: false, problemcode.VolumeLeftBehind: true,
+	} {
+		w := newShop(t)
+		d, open := w.release(1000, true), timeline.OpenProblems(w.state)
+		w.addSibling(1010, history.Author{Who: "ci"})
+		note := func(second int, problems ...*skepv1.Problem) {
+			w.write(second, func(tx *store.Tx) error {
+				return timeline.Note(tx, rand.Reader, open.Update(w.state, problems, at(second)))
+			})
+		}
+		note(1020, &skepv1.Problem{Code: code, Kind: health.OfServices, Names: []string{"db"}})
+		w.crashOnce(1300)
+		note(1310)
+		note(1320)
+		if got := w.mark(1330, d); got != isBlamed {
+			t.Errorf("%s: the regression is %v", code, d.GetRegression())
+		}
+	}
+}
+
+func TestRouteRepairedByRollbackOfOneService(t *testing.T) {
+	route := &skepv1.FailingRoute{ServiceId: "s", Route: "shop.test", Responses: 20, Failures: 20, Since: timestamppb.New(at(1010))}
+	for _, c := range []struct{ isRollback, stillFails, isReported bool }{{true, false, false}, {true, true, true}, {false, false, true}} {
+		w := newShop(t)
+		w.mark(1040, w.release(1000, true), route)
+		w.addSibling(1050, history.Author{Who: "ann", Restores: c.isRollback})
+		in := w.input(1060)
+		if c.stillFails {
+			in.Observed.FailingRoutes = []*skepv1.FailingRoute{route}
+		}
+		isUnstable := func(p *skepv1.Problem) bool { return p.GetCode() == problemcode.ReleaseUnstable }
+		if got := evaluate(t, in, at(1060)).GetDetails(); slices.ContainsFunc(got, isUnstable) != c.isReported {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}

@@ -47,7 +47,7 @@ func lostDataProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataProbl
 	text := fmt.Sprintf("node %s no longer has the data of %s: volume %s is missing, or was deleted or replaced",
 		current.GetHostname(), volumes.SlotName(record), volumes.Names(current))
 	p := copyProblem(record, code, current, text, func(a remedy.Advisor) []*skepv1.Remedy {
-		return slices.Concat([]*skepv1.Remedy{a.Reattach(record, current.GetNodeId())}, a.Recoveries(record),
+		return slices.Concat([]*skepv1.Remedy{a.Reattach(record, current.GetNodeId())}, a.AfterLoss(record),
 			[]*skepv1.Remedy{a.AcceptLoss(record, current.GetNodeId())})
 	})
 	if len(volumes.Tasks(s, record)) > 0 {

@@ -26,7 +26,8 @@ func (a Advisor) AcceptLoss(slot volumes.Slot, nodeID string) *skepv1.Remedy {
 		"If the volume's directory is missing, also create it, as the task's error says", slot, nodeID)
 }
 
-func (a Advisor) assign(goal, effect string, slot volumes.Slot, nodeID string) *skepv1.Remedy {
+// assign lets a slot use what a node has. The steps before come just ahead of that.
+func (a Advisor) assign(goal, effect string, slot volumes.Slot, nodeID string, before ...*skepv1.RemedyStep) *skepv1.Remedy {
 	if a.s.Node(nodeID) == nil {
 		return nil
 	}
@@ -35,7 +36,7 @@ func (a Advisor) assign(goal, effect string, slot volumes.Slot, nodeID string) *
 		ready = append(ready, a.onNode(skepv1.RemedyStep_ALLOW_NODE, slot, nodeID))
 	}
 	assign := orIgnoringStandby(a.onNode(skepv1.RemedyStep_ASSIGN, slot, nodeID))
-	return a.first(goal, effect, product(a.preparations(), []steps{ready}, assign)...)
+	return a.first(goal, effect, product(a.preparations(), []steps{ready}, []steps{before}, assign)...)
 }
 
 // Release lets a slot start without its data.

@@ -89,13 +89,27 @@ func (a Advisor) WithoutNode(slot volumes.Slot, owner *skepv1.SlotVolumes) []*sk
 	return append(a.Recoveries(owner), a.Release(slot, a.noBackupKnown(owner)))
 }
 
+// AfterLoss returns the ways to get the data of a slot back, the newest first, when its node is up and has lost it.
+func (a Advisor) AfterLoss(record *skepv1.SlotVolumes) []*skepv1.Remedy {
+	all := a.recoveries(record)
+	if _, known := backups.LastKnown(a.s, record); known != nil {
+		at, dump := known.GetGood().GetStartedAt().AsTime(), onSlot(skepv1.RemedyStep_DUMP, known.GetSlot())
+		all = append(all, dated{a.assign("use the last dump", loadEffect(at), record, record.GetCurrent().GetNodeId(), dump), at})
+	}
+	return newestFirst(all)
+}
+
+func loadEffect(at time.Time) string {
+	return "Then load the file with the database's own tool. It is from " + at.Format(time.RFC3339)
+}
+
 // load lets a slot start empty, so that the user can load the dump of a status.
 func (a Advisor) load(slot volumes.Slot, known *skepv1.BackupStatus) dated {
 	at := known.GetGood().GetStartedAt().AsTime()
 	dump := []steps{{onSlot(skepv1.RemedyStep_DUMP, known.GetSlot())}}
 	release := orIgnoringStandby(onSlot(skepv1.RemedyStep_RELEASE, slot))
-	effect := "Then load the file with the database's own tool. It is from " + at.Format(time.RFC3339)
-	return dated{a.first("use the last dump"+a.ofFormerService(known, slot), effect, product(a.unblocking(slot), dump, release)...), at}
+	goal := "use the last dump" + a.ofFormerService(known, slot)
+	return dated{a.first(goal, loadEffect(at), product(a.unblocking(slot), dump, release)...), at}
 }
 
 // noBackupKnown says that the state has no backup of a slot. The target may still have one that is newer than a restored
