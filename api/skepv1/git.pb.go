@@ -2293,7 +2293,9 @@ type PreviousValue struct {
 	Value  string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	Author *VariableAuthor        `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
 	// True if a deployment has succeeded with it.
-	HasRun        bool `protobuf:"varint,3,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
+	HasRun bool `protobuf:"varint,3,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
+	// The values before it with which deployments have succeeded, newest first. Their own lists are empty.
+	Older         []*PreviousValue `protobuf:"bytes,4,rep,name=older,proto3" json:"older,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2347,6 +2349,13 @@ func (x *PreviousValue) GetHasRun() bool {
 		return x.HasRun
 	}
 	return false
+}
+
+func (x *PreviousValue) GetOlder() []*PreviousValue {
+	if x != nil {
+		return x.Older
+	}
+	return nil
 }
 
 // VariableAuthor is the user who last changed a stored variable.
@@ -3069,11 +3078,12 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x0eVariableChange\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1a\n" +
 	"\brollback\x18\x02 \x01(\bR\brollback\x12\x17\n" +
-	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\"t\n" +
+	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\"\xa2\x01\n" +
 	"\rPreviousValue\x12\x19\n" +
 	"\x05value\x18\x01 \x01(\tB\x03\x80\x01\x01R\x05value\x12/\n" +
 	"\x06author\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x06author\x12\x17\n" +
-	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\"c\n" +
+	"\ahas_run\x18\x03 \x01(\bR\x06hasRun\x12,\n" +
+	"\x05older\x18\x04 \x03(\v2\x16.skep.v1.PreviousValueR\x05older\"c\n" +
 	"\x0eVariableAuthor\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12'\n" +
@@ -3234,40 +3244,41 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	40, // 30: skep.v1.StackVariables.changes:type_name -> skep.v1.StackVariables.ChangesEntry
 	44, // 31: skep.v1.VariableChange.at:type_name -> google.protobuf.Timestamp
 	29, // 32: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
-	26, // 33: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	34, // 34: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	32, // 35: skep.v1.ListVariablesResponse.use:type_name -> skep.v1.VariableUse
-	41, // 36: skep.v1.VariableUse.given:type_name -> skep.v1.VariableUse.GivenEntry
-	42, // 37: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	29, // 38: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	28, // 39: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
-	27, // 40: skep.v1.StackVariables.ChangesEntry.value:type_name -> skep.v1.VariableChange
-	33, // 41: skep.v1.VariableUse.GivenEntry.value:type_name -> skep.v1.VariableNames
-	13, // 42: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	15, // 43: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	16, // 44: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
-	21, // 45: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	23, // 46: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	17, // 47: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	19, // 48: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	24, // 49: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	30, // 50: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	35, // 51: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	14, // 52: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	12, // 53: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	12, // 54: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
-	22, // 55: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	12, // 56: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	18, // 57: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	20, // 58: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	25, // 59: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	31, // 60: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	36, // 61: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	52, // [52:62] is the sub-list for method output_type
-	42, // [42:52] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	28, // 33: skep.v1.PreviousValue.older:type_name -> skep.v1.PreviousValue
+	26, // 34: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	34, // 35: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	32, // 36: skep.v1.ListVariablesResponse.use:type_name -> skep.v1.VariableUse
+	41, // 37: skep.v1.VariableUse.given:type_name -> skep.v1.VariableUse.GivenEntry
+	42, // 38: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	29, // 39: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	28, // 40: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	27, // 41: skep.v1.StackVariables.ChangesEntry.value:type_name -> skep.v1.VariableChange
+	33, // 42: skep.v1.VariableUse.GivenEntry.value:type_name -> skep.v1.VariableNames
+	13, // 43: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	15, // 44: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	16, // 45: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
+	21, // 46: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	23, // 47: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	17, // 48: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	19, // 49: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	24, // 50: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	30, // 51: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	35, // 52: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	14, // 53: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	12, // 54: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	12, // 55: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
+	22, // 56: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	12, // 57: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	18, // 58: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	20, // 59: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	25, // 60: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	31, // 61: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	36, // 62: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	53, // [53:63] is the sub-list for method output_type
+	43, // [43:53] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/internal/sim/clitest"
+	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // TestFailedDeploymentNamesVariableRollback: the error did not say how to get a stored password back.
@@ -36,5 +37,37 @@ func TestFailedDeploymentNamesVariableRollback(t *testing.T) {
 		if out := result(); !strings.Contains(out, c.want) {
 			t.Errorf("want %q in:\n%s", c.want, out)
 		}
+	}
+}
+
+// TestTwoUnnoticedPasswords: on a quiet site, deployments succeed with wrong values.
+func TestTwoUnnoticedPasswords(t *testing.T) {
+	s := newCommandLine(t)
+	succeed := func(command func() string) {
+		t.Helper()
+		before := s.summary().GetId()
+		result := make(chan string, 1)
+		go func() { result <- command() }()
+		wait(t, func() bool {
+			fixture.SucceedRollouts(t, s.d.state)
+			return s.summary().GetId() != before && len(result) > 0
+		})
+		if out := <-result; strings.Contains(out, "error: ") {
+			t.Fatal(out)
+		}
+	}
+	for _, password := range []string{"right-1-value", "wrong-2-value", "wrong-3-value"} {
+		clitest.Must(t, s.host, "env", "set", "shop", "DB_PASSWORD="+password)
+		succeed(func() string {
+			return s.start(`services: {web: {image: app, environment: {URL: "postgres://app:${DB_PASSWORD}@db"}}}`)()
+		})
+	}
+	if out := clitest.Must(t, s.host, "env", "ls", "shop", "--json"); strings.Contains(out, "-value") {
+		t.Errorf("the list shows a value: %s", out)
+	}
+	clitest.Must(t, s.host, "rollback", "shop", "1", "--detach")
+	clitest.Must(t, s.host, "env", "rollback", "shop", "DB_PASSWORD")
+	if out := clitest.Must(t, s.host, "env", "ls", "shop", "--values"); !strings.Contains(out, "right-1-value") {
+		t.Errorf("the value with which the service runs is not restored:\n%s", out)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
@@ -91,7 +92,7 @@ func (c *caller) storedVariables(ctx context.Context, stack string, showsValues 
 	if err != nil {
 		return nil, err
 	}
-	return variables.Records().Get(s, stack), nil
+	return stackvariables.Of(s, stack), nil
 }
 
 // fillVariables gives a new form the names of the stored variables, and replaces hidden values if the user has asked

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/history"
 	"github.com/skep-dev/skep/internal/core/release/variables"
@@ -15,7 +16,7 @@ import (
 
 // rolledBackVariables returns the variables of a stack whose last change a rollback has taken from a service.
 func rolledBackVariables(s *store.Snapshot, stack string) (names []string) {
-	stored := variables.Records().Get(s, stack)
+	stored := stackvariables.Of(s, stack)
 	if len(stored.GetPrevious()) == 0 {
 		return nil
 	}

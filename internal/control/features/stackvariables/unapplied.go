@@ -36,7 +36,7 @@ func NoteDeployment(tx *store.Tx, random io.Reader, run *skepv1.Deployment, id s
 // not have that change. The caller must have checked that the stack is in the user's scope.
 func Unapplied(s *store.Snapshot, stack string) (names []string) {
 	s = s.Whole()
-	stored, use := variables.Records().Get(s, stack), deployments.Histories().Get(s, stack).GetVariables()
+	stored, use := Of(s, stack), deployments.Histories().Get(s, stack).GetVariables()
 	services, git := slices.Collect(s.ServicesOfStack(stack)), gitsource.Records().Get(s, stack).GetStatus()
 	// In other states, the status has the variables of an attempt that does not run.
 	isAppliedByGit := git.GetState() == skepv1.GitStatus_DEPLOYED && git.GetVariables() == variables.Version(s, stack)

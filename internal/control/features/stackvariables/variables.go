@@ -44,9 +44,11 @@ func (o *Server) ListVariables(ctx context.Context, req *skepv1.ListVariablesReq
 	}
 	resp := new(skepv1.ListVariablesResponse)
 	if req.GetStack() == "" {
-		resp.Stacks = variables.Records().List(s, "")
-	} else if v := variables.Records().Get(s, req.GetStack()); v != nil {
-		resp.Stacks = append(resp.Stacks, v)
+		for _, v := range variables.Records().List(s, "") {
+			resp.Stacks = append(resp.Stacks, variables.WithoutOlder(Of(s, v.GetStack())))
+		}
+	} else if v := Of(s, req.GetStack()); v != nil {
+		resp.Stacks = append(resp.Stacks, variables.WithoutOlder(v))
 	}
 	if req.GetForDeployment() {
 		access, err := users.AccessOf(s, wire.PrincipalOf(ctx))
@@ -94,7 +96,7 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 			return err
 		}
 		var after *skepv1.StackVariables
-		switch after, resp, err = variables.Change(variables.Records().Get(s, stack), req, author, usageOf(s, stack, tx.Now())); {
+		switch after, resp, err = variables.Change(Of(s, stack), req, author, usageOf(s, stack, tx.Now())); {
 		case err != nil || !resp.GetChanged() && len(resp.GetAdopted()) == 0:
 			return err
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:

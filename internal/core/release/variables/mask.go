@@ -70,9 +70,15 @@ func (m Mask) WithPrevious(values map[string]string, public string) Mask {
 	return JoinMasks([]Mask{m, previous})
 }
 
-// MaskOf returns the mask for the current and previous values of a record, which may be nil.
+// MaskOf returns the mask for the current and earlier values of a record, which may be nil.
 func MaskOf(v *skepv1.StackVariables) Mask {
-	return NewMask(v.GetValues(), v.GetStack()).WithPrevious(PreviousValues(v), v.GetStack())
+	masks := []Mask{NewMask(v.GetValues(), v.GetStack()).WithPrevious(PreviousValues(v), v.GetStack())}
+	for _, name := range slices.Sorted(maps.Keys(v.GetPrevious())) {
+		for _, p := range v.GetPrevious()[name].GetOlder() {
+			masks = append(masks, NewMask(map[string]string{"earlier " + name: p.GetValue()}, v.GetStack()))
+		}
+	}
+	return JoinMasks(masks)
 }
 
 // JoinMasks returns the mask that replaces what any of some masks does. The first one names a value that several have.

@@ -10,12 +10,11 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // This file has the rules for the value that a variable had before its last change.
 
-// checkRestore returns why a request cannot return a variable to its previous value.
+// checkRestore returns why a request cannot roll a variable back to its previous value.
 func checkRestore(v *skepv1.StackVariables, req *skepv1.SetVariablesRequest, name string) error {
 	_, isStored := v.GetValues()[name]
 	_, isAlsoSet := req.GetSet()[name]
@@ -35,7 +34,7 @@ func errUnknown(stack, name string) error {
 	return model.Errorf(model.NotFound, "stack %s has no variable %.40q: `skep env ls %[1]s` lists them", stack, name)
 }
 
-// keepsAuthor reports whether a previous value returns with its own author. An admin has not seen that value, and so
+// keepsAuthor reports whether a previous value is restored with its own author. An admin has not seen that value, and so
 // does not adopt it.
 func keepsAuthor(p *skepv1.PreviousValue, by *Author) bool {
 	return by.GetAdmin() && !p.GetAuthor().GetAdmin()
@@ -52,6 +51,9 @@ func restoreAuthor(before, after *skepv1.StackVariables, name string) {
 // trimPrevious drops previous values, the largest first, until they fit into MaxBytes of their own. It keeps those of
 // the variables that have just changed, whose names are sorted: they did fit as values.
 func trimPrevious(v *skepv1.StackVariables, changed []string) {
+	if proto.Size(&skepv1.StackVariables{Previous: v.GetPrevious()}) > MaxBytes {
+		v.Previous = WithoutOlder(v).GetPrevious()
+	}
 	size := func(name string) int {
 		return proto.Size(&skepv1.StackVariables{Values: map[string]string{name: v.GetPrevious()[name].GetValue()}})
 	}
@@ -95,18 +97,13 @@ func noteChange(before, after *skepv1.StackVariables, name string, isRollback bo
 	replaced := &skepv1.PreviousValue{Value: value, Author: before.GetAuthors()[name], HasRun: hasRun}
 	keepsPrevious := previousHasRun && !hasRun
 	stored := after.GetValues()[name]
-	isDistinctive := len(stored) >= secretspec.MinCompared && !secretspec.IsWord(stored) // so not in a spec by coincidence
-	matchesServices := isDistinctive && u.Runs(stored) && !u.Runs(value) && !u.Runs(previous.GetValue())
+	kept := replaced
 	switch {
 	case isRollback, keepsPrevious && stored == previous.GetValue():
 		change.Rollback, change.HasRun = true, previousHasRun
-		after.Previous[name] = replaced
-	case matchesServices: // as after a rollback of the services; no further rollback must restore the value that they have left
-		change.Rollback, change.HasRun = true, true
-		after.Previous[name] = replaced
 	case keepsPrevious:
-		after.Previous[name] = &skepv1.PreviousValue{Value: previous.GetValue(), Author: previous.GetAuthor(), HasRun: true}
-	default:
-		after.Previous[name] = replaced
+		kept = &skepv1.PreviousValue{Value: previous.GetValue(), Author: previous.GetAuthor(), HasRun: true}
 	}
+	kept.Older = olderValues(previous, stored, kept.GetValue())
+	after.Previous[name] = kept
 }

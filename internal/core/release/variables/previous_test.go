@@ -105,9 +105,10 @@ func TestPreviousValuesAreBounded(t *testing.T) {
 
 func TestPreviousValuesAreMasked(t *testing.T) {
 	mask := variables.MaskOf(&skepv1.StackVariables{
-		Values: map[string]string{"KEY": "hunter-2"}, Previous: map[string]*skepv1.PreviousValue{"KEY": {Value: "hunter-1"}},
+		Values:   map[string]string{"KEY": "hunter-2"},
+		Previous: map[string]*skepv1.PreviousValue{"KEY": {Value: "hunter-1", Older: []*skepv1.PreviousValue{{Value: "hunter-0"}}}},
 	})
-	if got := mask.Text("hunter-2 is not hunter-1"); got != "<KEY> is not <previous KEY>" {
+	if got := mask.Text("hunter-2 is not hunter-1 or hunter-0"); got != "<KEY> is not <previous KEY> or <earlier KEY>" {
 		t.Error(got)
 	}
 }
@@ -128,6 +129,11 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 		"good ok unwanted ok < newer bad <": "good",
 
 		"first-1 ok unnoticed ok worse ok back first-1 <": "first-1",
+		"first-1 ok unnoticed ok worse ok back <":         "first-1",
+		"first-1 ok unnoticed ok worse ok back < <":       "first-1",
+		"first-1 ok unnoticed ok worse ok < ok back <":    "first-1",
+		"first-1 ok unnoticed ok worse ok back guess <":   "first-1",
+		"first-1 ok unnoticed ok worse ok <":              "unnoticed",
 		"first-1-and-more ok bad first-1 <":               "first-1-and-more",
 	} {
 		var v *skepv1.StackVariables
@@ -146,13 +152,32 @@ func TestRollbackReturnsToTheValueThatHasRun(t *testing.T) {
 				req.Set, req.Restore = nil, []string{"A"}
 			}
 			var err error
-			v, _, err = variables.Change(v, req, nil, usage)
+			v, _, err = variables.Change(variables.FollowServices(v, usage, usage), req, nil, usage)
 			if err != nil {
 				t.Fatalf("%s: %v", steps, err)
 			}
 		}
 		if got := v.GetValues()["A"]; got != want {
 			t.Errorf("%s: got %s, want %s", steps, got, want)
+		}
+	}
+}
+
+func TestOlderValuesAreBounded(t *testing.T) {
+	for size, want := range map[int]int{10: 10, variables.MaxBytes / 2: 0} {
+		var v *skepv1.StackVariables
+		usage := variables.Usage{Now: time.Unix(1e9, 0)}
+		for i := range 20 {
+			usage.Succeeded, usage.Now = usage.Now.Add(time.Minute), usage.Now.Add(time.Hour)
+			req := &skepv1.SetVariablesRequest{Set: map[string]string{"A": fmt.Sprint(strings.Repeat("x", size), i)}}
+			var err error
+			v, _, err = variables.Change(v, req, nil, usage)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if p := v.GetPrevious()["A"]; p == nil || len(p.GetOlder()) != want {
+			t.Errorf("values of %d bytes: %d older ones, want %d", size, len(p.GetOlder()), want)
 		}
 	}
 }

@@ -93,9 +93,15 @@ func originOf(s *store.Snapshot, former *api.Secret) origin {
 		return strings.TrimSuffix(string(secret.GetSpec().GetData()), "\n")
 	}
 	stack := stackname.FromLabel(a)
+	var inUse Usage
+	for service := range s.ServicesOfStack(stack) {
+		if model.UsesSecret(service.GetSpec().GetTask().GetContainer(), former.GetId()) {
+			inUse.Settings = [][]byte{former.GetSpec().GetData()}
+		}
+	}
 	return origin{
 		stack: stack, label: a.GetLabels()[secretspec.VariableLabel], current: value(current), former: value(former),
-		stored: Records().Get(s, stack),
+		stored: FollowServices(Records().Get(s, stack), inUse, inUse),
 	}
 }
 

@@ -14,7 +14,8 @@ func envRollbackCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rollback STACK NAME…",
 		Short: "Roll stored variables back to the values that last worked",
 		Long: `Roll each variable back to its newest earlier value with which a deployment has succeeded, or to the previous
-one if there is none. Until the variable changes again, repeating the command changes nothing.
+one if there is none. If the services have been rolled back to a still earlier value, it restores that.
+Until the variable changes again, repeating the command changes nothing.
 
 Services get the values with the next deployment, or with skep env apply if the stack follows a git branch.
 
