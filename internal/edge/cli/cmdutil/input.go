@@ -78,7 +78,8 @@ func (a *App) ReadsTerminal() bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// HasInput reports whether standard input is a file or a pipe with data. It reads none, which a script may still need.
+// HasInput reports whether standard input is a file or a pipe with data, or the output of a command in the same
+// pipeline. It reads none, which a script may still need.
 func (a *App) HasInput() bool {
 	f, ok := a.In.(*os.File)
 	if !ok {
@@ -92,7 +93,7 @@ func (a *App) HasInput() bool {
 		offset, err := f.Seek(0, io.SeekCurrent)
 		return err == nil && offset < info.Size()
 	}
-	return info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 && hasUnread(f)
+	return info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 && bringsData(f, info)
 }
 
 // Ask asks a question on standard error. The answer may be piped, and is no at the end of the input.

@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"io"
 	"os"
+	"os/exec"
 	"testing"
 )
 
@@ -31,5 +32,23 @@ func TestHasInput(t *testing.T) {
 			t.Errorf("%s counts as input: %t", path, got)
 		}
 		_ = f.Close() // only read
+	}
+}
+
+// TestHasInputInPipeline runs itself after a command that is still silent, as pg_dump is while it connects.
+func TestHasInputInPipeline(t *testing.T) {
+	const variable = "SKEP_TEST_IN_PIPELINE"
+	if os.Getenv(variable) != "" {
+		if !(&App{Env: Env{In: os.Stdin}}).HasInput() {
+			t.Error("the output of a slow command does not count as input")
+		}
+		return
+	}
+	// The FIFO keeps the writer alive, and silent, until the test has looked.
+	const script = `mkfifo "$1/f" && cat "$1/f" | { sleep 0.1; exec "$0" -test.run '^TestHasInputInPipeline$' 3>"$1/f"; }`
+	c := exec.CommandContext(t.Context(), "sh", "-c", script, os.Args[0], t.TempDir())
+	c.Env = append(os.Environ(), variable+"=1")
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
 	}
 }

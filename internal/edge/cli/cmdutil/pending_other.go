@@ -4,5 +4,5 @@ package cmdutil
 
 import "os"
 
-// hasUnread assumes that a pipe holds data, because only a read would show it.
-func hasUnread(*os.File) bool { return true }
+// bringsData assumes that a pipe holds data, because only a read would show it.
+func bringsData(*os.File, os.FileInfo) bool { return true }
