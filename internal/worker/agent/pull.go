@@ -240,7 +240,11 @@ func pullError(ref string, err error) error {
 	if kind == model.Exhausted {
 		return model.Wrap(kind, err, reason+": "+ref)
 	}
-	return &model.Error{Kind: kind, Text: reason + ": " + ref + ": " + err.Error()}
+	text := reason + ": " + ref + ": " + err.Error()
+	if model.KindOf(err) == model.Denied {
+		text += "; if the image is private, store a login with `skep registry login`"
+	}
+	return &model.Error{Kind: kind, Text: text}
 }
 
 // fileMode converts Go file mode bits, as sent on the wire, to an [os.FileMode].
