@@ -136,7 +136,7 @@ func (o *optionSwarm) example(t *testing.T) {
 }
 
 func (o *optionSwarm) missingServer(t *testing.T) {
-	o.WantRefused(t, "m1", "write skep.https.auth", "service", "update", "-d", "--label-add", "skep.http.auth=login.test", "shop_web")
+	o.WantRefused(t, "m1", "did you mean skep.https.auth", "service", "update", "-d", "--label-add", "skep.http.auth=login.test", "shop_web")
 	typo := o.NewProject(t, "typo", "services: {web: {image: IMAGE, command: [site], deploy: {labels: {skep.https: typo.test, skep.https.auth: logn.test}}}}")
 	if out, err := typo.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "logn.test") {
 		t.Errorf("a deployment without its server: %v\n%s", err, out)
