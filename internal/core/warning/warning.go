@@ -40,6 +40,7 @@ const (
 
 // The codes of warnings about stored and secret variables.
 const (
+	VariableConflict   Code = "variable-conflict"
 	VariableExposed    Code = "variable-exposed"
 	VariableUnverified Code = "variable-unverified"
 )

@@ -8,6 +8,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/skep-dev/skep/internal/core/https/routes"
 )
 
 // dependencies are the depends_on keys of all services.
@@ -111,4 +113,46 @@ func awaited(p *types.Project, name string) bool {
 		}
 	}
 	return false
+}
+
+// isSetup reports whether a service with a plain depends_on on it is a step such as a migration. A server may have
+// `restart: "no"` too, so the rest of the files must agree: nothing shows that it serves, a service that restarts depends
+// on it, and it has a dependency or shares its image, unlike a database or a cache.
+func isSetup(p *types.Project, c types.ServiceConfig) bool {
+	if !neverRestarts(c) || showsServing(c) || awaited(p, c.Name) {
+		return false
+	}
+	isNeeded, sharesImage := false, false
+	for _, services := range []types.Services{p.Services, p.DisabledServices} {
+		for name, other := range services {
+			on, dependsOnIt := other.DependsOn[c.Name]
+			if on.Condition == types.ServiceConditionHealthy { // its image has a health check
+				return false
+			}
+			isNeeded = isNeeded || dependsOnIt && !neverRestarts(other)
+			sharesImage = sharesImage || name != c.Name && haveSameImage(c, other)
+		}
+	}
+	return isNeeded && (sharesImage || len(c.DependsOn) > 0)
+}
+
+func neverRestarts(c types.ServiceConfig) bool {
+	if c.Deploy != nil && c.Deploy.RestartPolicy != nil {
+		return c.Deploy.RestartPolicy.Condition == "none"
+	}
+	return c.Restart == types.RestartPolicyNo
+}
+
+// showsServing reports whether a service has a port, a route or a health check.
+func showsServing(c types.ServiceConfig) bool {
+	hasRoute := c.Deploy != nil && c.Deploy.Labels[routes.Label] != ""
+	isChecked := c.HealthCheck != nil && !c.HealthCheck.Disable
+	return len(c.Ports)+len(c.Expose) > 0 || hasRoute || isChecked
+}
+
+func haveSameImage(a, b types.ServiceConfig) bool {
+	if a.Build != nil && b.Build != nil {
+		return a.Build.Context == b.Build.Context
+	}
+	return a.Image != "" && a.Image == b.Image
 }

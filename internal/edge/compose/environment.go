@@ -212,6 +212,28 @@ func (e *environments) overridesOf(stack *Stack, key string) (list []Override) {
 	return list
 }
 
+// conflictsOf returns the sorted variables that a service gets from the project's .env, and that have other values in the
+// env files which the user has named in its place.
+func (e *environments) conflictsOf(key string, envFiles []string) (names []string) {
+	inherited := e.fromDotEnv(key)
+	if len(envFiles) == 0 || len(inherited) == 0 {
+		return nil
+	}
+	defer e.heard.mute()()
+	given := types.Mapping{}
+	_ = readDotEnvFiles(envFiles, given, e.project.Environment) // locate has reported errors
+	for _, name := range slices.Sorted(slices.Values(inherited)) {
+		meant, isGiven := given[name]
+		_, isStored := e.stored.Values[name]
+		value := e.services[key].values[name]
+		isOfDotEnv := !isStored && value != nil && *value == e.dotEnv[name]
+		if isGiven && isOfDotEnv && meant != *value {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func (one *serviceEnvironment) warn(code warning.Code, format string, values ...any) {
 	w := warning.Warning{Code: code, Text: fmt.Sprintf(format, values...)}
 	one.warnings = append(one.warnings, warning.Warning{Code: code, Text: w.String()})

@@ -67,6 +67,7 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	out := Service{Key: c.Name, Build: build, ContainerName: c.ContainerName, Restart: composeRestart(c, d)}
 	out.HasProfiles = needsProfile(c.Profiles)
 	note(out.dependOn(at, c))
+	out.IsSetup = isSetup(p, c)
 	if restart == nil && awaited(p, c.Name) && !strings.HasSuffix(d.Mode, "-job") {
 		restart = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
 	}

@@ -99,6 +99,8 @@ type Service struct {
 	After []string
 	// AfterEnd is the subset of After that must have completed, even if they are not jobs.
 	AfterEnd []string
+	// IsSetup is set if it has the shape of a migration, although no service waits for its completion.
+	IsSetup bool `json:",omitempty"`
 	// Optional are those of After whose failure does not stop the deployment.
 	Optional []string `json:",omitempty"`
 	// Build describes how to build the image. It is nil if the service has no build key.
@@ -114,6 +116,13 @@ type Service struct {
 	Warnings []warning.Warning `json:",omitempty"`
 	// Overrides are listed only if DeployedService.IsOld.
 	Overrides []Override `json:"-"`
+	// Conflicts are the variables that it gets from the project's .env, although Options.EnvFiles give them other values.
+	Conflicts []string `json:",omitempty"`
+}
+
+// IsJob reports whether the service has the mode of a job.
+func (s Service) IsJob() bool {
+	return s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
 }
 
 // Override is a variable of an env file that a stored variable replaces or withholds.

@@ -34,6 +34,8 @@ type Adoption struct {
 	PinVolumes bool
 	// Socket is the path of the node's socket, which replaces that of Docker.
 	Socket string
+	// Running has the keys of the services whose containers run.
+	Running map[string]bool
 }
 
 func setLabel(spec *swarm.ServiceSpec, key, value string) {

@@ -209,6 +209,7 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	}
 	for _, s := range p.stack.Services {
 		p.warnOf(s.Warnings...)
+		p.warnOfConflicts(s)
 		if err := p.warnOfOverrides(ctx, s); err != nil {
 			return err
 		}
@@ -216,7 +217,7 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.warnOfUnset(ctx); err != nil {
 		return err
 	}
-	p.noteUnawaited()
+	p.noteSetups()
 	if p.o.DryRun {
 		p.noteRestarts()
 	}

@@ -1,14 +1,12 @@
 package deploy
 
 import (
+	"context"
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/swarm"
-
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/warning"
-	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
 // noteRestarts names the new services without a restart policy, in files that give most services one. These are often
@@ -17,10 +15,9 @@ func (p *Deployment) noteRestarts() {
 	var keys []string
 	withPolicy := 0
 	for _, s := range p.stack.Services {
-		job := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
 		if s.Spec.TaskTemplate.RestartPolicy != nil {
 			withPolicy++
-		} else if !job && p.ready[s.Key].before == nil {
+		} else if !s.IsJob() && p.ready[s.Key].before == nil {
 			keys = append(keys, "services."+s.Key)
 		}
 	}
@@ -31,22 +28,36 @@ func (p *Deployment) noteRestarts() {
 	}
 }
 
-// noteUnawaited names the services that look like migrations, and whose dependents wait only for their start. The files
-// cannot say for sure, because a server may have `restart: "no"` too.
-func (p *Deployment) noteUnawaited() {
-	neverRestarts := func(s compose.Service) bool {
-		policy := s.Spec.TaskTemplate.RestartPolicy
-		return policy != nil && policy.Condition == swarm.RestartPolicyConditionNone
-	}
-	for _, s := range p.stack.Services {
-		isJob := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
-		if !neverRestarts(s) || isJob || p.runsOnce(s) {
+// exemptServers takes the guess back that a service is a migration, if it runs already without counting as one.
+func (p *Deployment) exemptServers(ctx context.Context) error {
+	for i, s := range p.stack.Services {
+		if !s.IsSetup {
 			continue
 		}
-		needsIt := func(other compose.Service) bool { return slices.Contains(other.After, s.Key) && !neverRestarts(other) }
-		if dependent := p.keyInFiles(needsIt); dependent != "" {
-			p.warn(warning.Note, fmt.Sprintf("note: services.%s.depends_on: the deployment waits only for the start of %s, and does not see "+
-				"a later failure: if that is a migration, write `%[2]s: {condition: service_completed_successfully}`", dependent, s.Key))
+		if p.o.Adopt != nil && p.o.Adopt.Running[s.Key] {
+			p.stack.Services[i].IsSetup = false
+			continue
+		}
+		have, err := p.existingService(ctx, s.Spec.Name)
+		if err != nil || have.Spec.Labels[workload.RunOnceLabel] != "" { // prepare reports the error
+			continue
+		}
+		isActive, err := hasActiveTask(ctx, p.docker, have)
+		if err != nil {
+			return err
+		}
+		p.stack.Services[i].IsSetup = !isActive
+	}
+	return nil
+}
+
+// noteSetups names the services that count as migrations because of their shape, until they have its label.
+func (p *Deployment) noteSetups() {
+	for _, s := range p.stack.Services {
+		_, isLabeled := p.ready[s.Key].spec.Labels[workload.RunOnceLabel]
+		if s.IsSetup && !s.IsJob() && !isLabeled {
+			p.warn(warning.Note, fmt.Sprintf("note: services.%s counts as a migration, so a deployment that starts it waits until it has exited: "+
+				"if it is a server, remove `restart: \"no\"` or add the label %s=false", s.Key, workload.RunOnceLabel))
 		}
 	}
 }

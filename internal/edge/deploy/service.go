@@ -47,6 +47,9 @@ func (p *Deployment) prepare(ctx context.Context) error {
 	p.warnOfPartners()
 	p.ready = make(map[string]*readyService, len(p.stack.Services))
 	var unknown []error
+	if err := p.exemptServers(ctx); err != nil {
+		return err
+	}
 	for _, s := range p.stack.Services {
 		one := &readyService{spec: s.Spec}
 		p.ready[s.Key] = one
@@ -116,12 +119,12 @@ func (p *Deployment) withRunOnce(s compose.Service, spec swarm.ServiceSpec) swar
 	return spec
 }
 
-// runsOnce reports whether another service of the files waits for the completion of one that is not a job.
+// runsOnce reports whether a service that is not a job is a setup step, or another one waits for its completion.
 func (p *Deployment) runsOnce(s compose.Service) bool {
-	if s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil {
+	if s.IsJob() {
 		return false
 	}
-	return p.keyInFiles(func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) }) != ""
+	return s.IsSetup || p.keyInFiles(func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) }) != ""
 }
 
 // markRunOnce returns a spec with workload.RunOnceLabel, unless it sets that label.

@@ -76,6 +76,19 @@ func (p *Deployment) warnOfOverrides(ctx context.Context, s compose.Service) err
 	return nil
 }
 
+// warnOfConflicts warns if --env-file does not reach a service, which gets the values of .env. A new service needs
+// consent, because a staging copy would otherwise start with the keys of production.
+func (p *Deployment) warnOfConflicts(s compose.Service) {
+	if len(s.Conflicts) == 0 {
+		return
+	}
+	p.warnOf(warning.Warning{
+		Code: warning.VariableConflict, Protected: p.ready[s.Key].before == nil && p.o.Adopt == nil,
+		Text: fmt.Sprintf("warning: service %s gets the value of .env for %s, because --env-file does not replace env_file: store the "+
+			"other values with `skep env set %s --env-file FILE`", s.Spec.Name, strings.Join(s.Conflicts, ", "), p.stack.Name),
+	})
+}
+
 // replacesSecret reports whether the swarm has a secret with this value, and the deployment gives it another one.
 func (p *Deployment) replacesSecret(ctx context.Context, old swarm.SecretSpec) (bool, error) {
 	i := slices.IndexFunc(p.stack.Secrets, func(s compose.Secret) bool { return s.Spec.Name == old.Name && !s.External })

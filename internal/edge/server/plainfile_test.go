@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,10 +12,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // planProject plans a compose file with a .env and stored variables.
-func (s *teams) planProject(file, dotEnv string, stored compose.Stored) (*deploy.Deployment, *skepv1.StackPlan) {
+func (s *teams) planProject(file, dotEnv string, stored compose.Stored, envFiles ...string) (*deploy.Deployment, *skepv1.StackPlan) {
 	s.Helper()
 	dir := s.TempDir()
 	for name, text := range map[string]string{"compose.yaml": file, ".env": dotEnv} {
@@ -25,7 +25,7 @@ func (s *teams) planProject(file, dotEnv string, stored compose.Stored) (*deploy
 		}
 	}
 	stack := must[*compose.Stack](s.T)(compose.Load(s.Context(), compose.Options{
-		Files: []string{filepath.Join(dir, "compose.yaml")}, Name: "shop",
+		Files: []string{filepath.Join(dir, "compose.yaml")}, Name: "shop", EnvFiles: envFiles,
 		Stored: func(string) (compose.Stored, error) { return stored, nil },
 	}))
 	d := deploy.New(s.docker, s.skep, stack, deploy.Options{Resolve: deploy.ResolveNever})
@@ -72,17 +72,64 @@ func TestChangesHideStoredValues(t *testing.T) {
 	}
 }
 
-func TestNoteOfUnawaitedMigration(t *testing.T) {
-	const file = `services: {migrate: {image: app, restart: "no"}, web: {image: app, %s}}`
-	s := newTeams(t)
-	for web, want := range map[string]bool{
-		"depends_on: [migrate]":                                              true,
-		`depends_on: [migrate], restart: "no"`:                               false,
-		"depends_on: {migrate: {condition: service_completed_successfully}}": false,
+func TestMigrationWithoutCondition(t *testing.T) {
+	const file = `services: {db: {image: db}, migrate: {restart: "no", %s}, web: {image: app, %s}}`
+	for _, c := range []struct{ migrate, web, want string }{
+		{"image: app", "depends_on: [migrate]", "true"},
+		{"image: flyway, depends_on: [db]", "depends_on: [migrate]", "true"},
+		{"image: redis", "depends_on: [migrate]", ""},
+		{"image: app, expose: [80]", "depends_on: [migrate]", ""},
+		{"image: app", `depends_on: [migrate], restart: "no"`, ""},
+		{"image: app", "depends_on: [db]", ""},
+		{"image: app", "depends_on: {migrate: {condition: service_healthy}}", ""},
+		{"image: app, deploy: {labels: [skep.run-once=false]}", "depends_on: [migrate]", "false"},
 	} {
-		got := s.planned(fmt.Sprintf(file, web)).Warnings()
-		if slices.ContainsFunc(got, func(w warning.Warning) bool { return strings.Contains(w.Text, "only for the start of migrate") }) != want {
-			t.Errorf("%s: %v", web, got)
+		s := newTeams(t)
+		d, _ := s.planProject(fmt.Sprintf(file, c.migrate, c.web), "", compose.Stored{})
+		isNoted := strings.Contains(warning.Lines(d.Warnings()), "migrate counts as a migration")
+		if err := d.Start(s.as("anna")); err != nil {
+			t.Fatal(err)
 		}
+		got := s.service("shop_migrate").GetSpec().GetAnnotations().GetLabels()["skep.run-once"]
+		if got != c.want || isNoted != (c.want == "true") {
+			t.Errorf("%+v: the label is %q, with the warnings %v", c, got, d.Warnings())
+		}
+	}
+}
+
+func TestRunningServerDoesNotBecomeMigration(t *testing.T) {
+	const file = `services: {db: {image: db}, api: {image: %s, restart: "no", depends_on: [db]}, proxy: {image: nginx, %s}}`
+	s := newTeams(t)
+	s.deploy(fmt.Sprintf(file, "app:1", ""))
+	fixture.SucceedRollouts(t, s.d.state)
+	got := s.planned(fmt.Sprintf(file, "app:2", "depends_on: [api]")).Warnings()
+	if strings.Contains(warning.Lines(got), "counts as a migration") {
+		t.Error(got)
+	}
+}
+
+// TestEnvFileOfStagingCopy: the user means --env-file to replace .env, which has the keys of production.
+func TestEnvFileOfStagingCopy(t *testing.T) {
+	const file = "services: {web: {image: web, env_file: .env}}"
+	s, staging := newTeams(t), filepath.Join(t.TempDir(), ".env.staging")
+	if err := os.WriteFile(staging, []byte("KEY=test\nREGION=eu\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	needsConsent := func(stored map[string]string) (*deploy.Deployment, bool) {
+		d, plan := s.planProject(file, "KEY=live\nREGION=eu\n", compose.Stored{Values: stored}, staging)
+		return d, errors.Is(d.Check(plan, ""), deploy.ErrNeedsConsent)
+	}
+	if d, asks := needsConsent(nil); !asks || !strings.Contains(warning.Lines(d.Warnings()), "value of .env for KEY, because") {
+		t.Errorf("the copy starts with the key of production: %v", d.Warnings())
+	}
+	if d, asks := needsConsent(map[string]string{"KEY": "test"}); asks {
+		t.Errorf("the advice does not help: %v", d.Warnings())
+	}
+	running, _ := s.planProject(file, "KEY=live\nREGION=eu\n", compose.Stored{})
+	if err := running.Start(s.as("anna")); err != nil {
+		t.Fatal(err)
+	}
+	if d, asks := needsConsent(nil); asks {
+		t.Errorf("a service that runs already needs consent: %v", d.Warnings())
 	}
 }

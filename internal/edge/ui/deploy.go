@@ -194,7 +194,7 @@ func dependencyNotes(stack *compose.Stack) (notes []string) {
 		for _, other := range stack.Services {
 			switch {
 			case !slices.Contains(s.After, other.Key):
-			case slices.Contains(s.AfterEnd, other.Key) || other.Spec.Mode.ReplicatedJob != nil || other.Spec.Mode.GlobalJob != nil:
+			case slices.Contains(s.AfterEnd, other.Key) || other.IsJob():
 				waits = append(waits, other.Spec.Name+" has completed")
 			default:
 				waits = append(waits, other.Spec.Name+" is ready")

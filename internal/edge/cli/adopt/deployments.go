@@ -27,7 +27,7 @@ func (a *Adoption) prepareDeployment(ctx context.Context, p *project, o deploy.O
 	o.Resolve, o.NoBuild, o.NoCopyFiles, o.Waits = deploy.ResolveNever, true, true, true
 	o.Adopt = &deploy.Adoption{
 		NodeID: a.node.Info.Swarm.NodeID, IsFirst: !a.deployed[p.name], Aliases: p.aliases, Digests: a.registryDigests(p), PinVolumes: pin,
-		Socket: a.socket(),
+		Socket: a.socket(), Running: p.running,
 	}
 	for _, s := range p.adopted() {
 		o.Only = append(o.Only, s.Key)
