@@ -106,7 +106,8 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 		return false
 	}
 	errorRate, judged := w.compareTraffic(slots)
-	errorRate = cmp.Or(errorRate, w.failedRoute(false))
+	route, _ := w.failedRoute(false)
+	errorRate = cmp.Or(errorRate, route)
 	if failed, why := w.failedCanary(slots); cmp.Or(why, errorRate) != "" {
 		rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_CANARY_FAILED, failed, "the canary failed: "+cmp.Or(why, errorRate)))
 		if w.canRollBack() {

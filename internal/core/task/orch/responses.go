@@ -3,6 +3,7 @@ package orch
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -18,13 +19,15 @@ func (w *work) judgeRoutes(slots []*slot) (rolledBack bool) {
 	config := w.config()
 	// A rollout that was resumed, or whose verdict was deferred, must not replace another task while its route still fails.
 	again := w.rollout.GetCause().GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED
-	watched := again || w.monitors(slots)
+	// A quiet site needs longer than the monitor period for enough responses.
+	watched := again || w.monitors(slots, responses.Every+responses.Patience)
 	ignoresFailures := config.GetFailureAction() == api.UpdateConfig_CONTINUE || config.GetMaxFailureRatio() >= 1
 	if !watched || ignoresFailures {
 		return false
 	}
-	why := w.failedRoute(again)
+	why, isSuspect := w.failedRoute(again)
 	if why == "" {
+		w.verdictDeferred = isSuspect
 		return false
 	}
 	rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_ROUTE_FAILED, nil, why))
@@ -40,23 +43,22 @@ func (w *work) judgeRoutes(slots []*slot) (rolledBack bool) {
 	return false
 }
 
-// monitors reports whether a task of the rollout runs and is within its monitor period, or was when responses were last
-// read.
-func (w *work) monitors(slots []*slot) bool {
+// monitors reports whether a task of the rollout runs, and is within its monitor period or some time after it.
+func (w *work) monitors(slots []*slot, after time.Duration) bool {
 	return slices.ContainsFunc(slots, func(s *slot) bool {
 		return slices.ContainsFunc(s.live(), func(i *item) bool {
-			return w.inRollout(i) && i.GetStatus().GetState() == api.TaskState_RUNNING && w.now.Before(w.monitorEnd(i).Add(responses.Every))
+			return w.inRollout(i) && i.GetStatus().GetState() == api.TaskState_RUNNING && w.now.Before(w.monitorEnd(i).Add(after))
 		})
 	})
 }
 
-// failedRoute describes a route that worked before the rollout and mostly fails on its tasks, or returns "". A rollback to
-// an earlier revision is never judged.
-func (w *work) failedRoute(again bool) string {
+// failedRoute describes a route that worked before the rollout and mostly fails on its tasks, or returns "". isSuspect is
+// set if further responses may show one. A rollback is never judged.
+func (w *work) failedRoute(again bool) (why string, isSuspect bool) {
 	r := w.rollout
 	ordinaryUpdate := r.GetKind() == rollout.Update && !r.GetForced()
 	if w.Responses == nil || !w.updating() || !ordinaryUpdate {
-		return ""
+		return "", false
 	}
 	w.due(w.now.Add(responses.Every))
 	var before, after []*skepv1.RouteResponses
@@ -72,8 +74,8 @@ func (w *work) failedRoute(again bool) string {
 	}
 	failed := responses.Regression(before, after, again)
 	if failed == nil {
-		return ""
+		return "", responses.IsSuspect(before, after)
 	}
 	return fmt.Sprintf("the route %s fails on the new tasks: %d of %d responses were 5xx, and it worked on the old ones",
-		failed.GetRoute(), failed.GetFailures(), failed.GetResponses())
+		failed.GetRoute(), failed.GetFailures(), failed.GetResponses()), false
 }

@@ -95,7 +95,7 @@ type work struct {
 	canary  *workload.Canary // set in the canary phase of an update
 	ahead   time.Duration    // skew of the clock that wrote the stored timestamps
 	wake    time.Time
-	// verdictDeferred is set while a route fails, and another service may be the cause.
+	// verdictDeferred is set while a route fails, and another service may be the cause or it has had too few requests.
 	verdictDeferred bool
 	notes           []model.Note
 	// rollouts is the edited record of the service, and rollout its current one. Both are nil if it has none.

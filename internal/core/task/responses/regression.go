@@ -16,6 +16,15 @@ import (
 // Each path has one vote, however often it is requested, so that no client decides by repeating a request. If again is
 // set, the route has failed before, and its responses count for as long as they do in Failing.
 func Regression(before, after []*skepv1.RouteResponses, again bool) *skepv1.FailingRoute {
+	return regression(before, after, again, enough)
+}
+
+// IsSuspect reports whether a route looks like a regression, but has had too few requests for that verdict.
+func IsSuspect(before, after []*skepv1.RouteResponses) bool {
+	return regression(before, after, false, suspicious) != nil
+}
+
+func regression(before, after []*skepv1.RouteResponses, again bool, minEvidence uint32) *skepv1.FailingRoute {
 	old, maxAge := newBaseline(before), float64(together)
 	if again {
 		maxAge = recent
@@ -29,7 +38,7 @@ func Regression(before, after []*skepv1.RouteResponses, again bool) *skepv1.Fail
 				evidence += p.evidence
 			}
 		}
-		if paths.fails() && evidence >= enough {
+		if paths.fails() && evidence >= minEvidence {
 			return &skepv1.FailingRoute{
 				ServiceId: route[0].GetServiceId(), Route: route[0].GetRoute(), Responses: responses.all, Failures: responses.failed,
 			}

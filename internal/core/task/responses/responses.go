@@ -16,8 +16,10 @@ import (
 const (
 	// Every is how often the responses of a service are read and judged while it is updated.
 	Every = time.Second
-	// enough is the number of responses from which a route is judged.
-	enough = 10
+	// Patience is for how long after the monitor period a rollout waits for more responses of a suspect route.
+	Patience = time.Minute
+	// enough is the number of responses from which a route is judged, and suspicious that from which it is suspect.
+	enough, suspicious = 10, 2
 	// recovery is the number of successes in a row after which earlier failures no longer count.
 	recovery = 3
 	// recent is for how many seconds responses count without a further one, and together by how many seconds those of one
