@@ -45,7 +45,7 @@ func TestHasInputInPipeline(t *testing.T) {
 		return
 	}
 	// The FIFO keeps the writer alive, and silent, until the test has looked.
-	const script = `mkfifo "$1/f" && cat "$1/f" | { sleep 0.1; exec "$0" -test.run '^TestHasInputInPipeline$' 3>"$1/f"; }`
+	const script = `mkfifo "$1/f" && cat "$1/f" | { sleep 0.1; timeout 60 "$0" -test.run '^TestHasInputInPipeline$' 3>"$1/f"; }`
 	c := exec.CommandContext(t.Context(), "sh", "-c", script, os.Args[0], t.TempDir())
 	c.Env = append(os.Environ(), variable+"=1")
 	if out, err := c.CombinedOutput(); err != nil {
