@@ -212,26 +212,28 @@ func (e *environments) overridesOf(stack *Stack, key string) (list []Override) {
 	return list
 }
 
-// conflictsOf returns the sorted variables that a service gets from the project's .env, and that have other values in the
-// env files which the user has named in its place.
-func (e *environments) conflictsOf(key string, envFiles []string) (names []string) {
-	inherited := e.fromDotEnv(key)
-	if len(envFiles) == 0 || len(inherited) == 0 {
-		return nil
+// conflictsOf returns Service.Conflicts and Service.Inherited, for the env files that the user has named in place of .env.
+func (e *environments) conflictsOf(key string, envFiles []string) (conflicts, inherited []string) {
+	names := e.fromDotEnv(key)
+	if len(envFiles) == 0 || len(names) == 0 {
+		return nil, nil
 	}
 	defer e.heard.mute()()
 	given := types.Mapping{}
 	_ = readDotEnvFiles(envFiles, given, e.project.Environment) // locate has reported errors
-	for _, name := range slices.Sorted(slices.Values(inherited)) {
+	values := e.services[key].values.ToMapping()
+	for _, name := range slices.Sorted(slices.Values(names)) {
 		meant, isGiven := given[name]
-		_, isStored := e.stored.Values[name]
-		value := e.services[key].values[name]
-		isOfDotEnv := !isStored && value != nil && *value == e.dotEnv[name]
-		if isGiven && isOfDotEnv && meant != *value {
-			names = append(names, name)
+		stored, isStored := e.stored.Values[name]
+		switch value := values[name]; {
+		case value != stored && value != e.dotEnv[name]: // a later env file has replaced it
+		case isGiven && meant != value:
+			conflicts = append(conflicts, name)
+		case !isGiven && !isStored:
+			inherited = append(inherited, name)
 		}
 	}
-	return names
+	return conflicts, inherited
 }
 
 func (one *serviceEnvironment) warn(code warning.Code, format string, values ...any) {

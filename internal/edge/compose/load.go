@@ -91,7 +91,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 		service := &stack.Services[i]
 		service.LacksDotEnv, service.Warnings = env.services[service.Key].lacksDotEnv, env.services[service.Key].warnings
 		service.Overrides = env.overridesOf(stack, service.Key)
-		service.Conflicts = env.conflictsOf(service.Key, o.EnvFiles)
+		service.Conflicts, service.Inherited = env.conflictsOf(service.Key, o.EnvFiles)
 	}
 	env.warnOfExposedSecrets(stack)
 	env.noteVariables(stack)

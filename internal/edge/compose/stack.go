@@ -116,8 +116,10 @@ type Service struct {
 	Warnings []warning.Warning `json:",omitempty"`
 	// Overrides are listed only if DeployedService.IsOld.
 	Overrides []Override `json:"-"`
-	// Conflicts are the variables that it gets from the project's .env, although Options.EnvFiles give them other values.
+	// Conflicts are the variables that it gets through env_file: .env, and to which Options.EnvFiles give other values.
+	// Inherited are those of the file .env that Options.EnvFiles lack.
 	Conflicts []string `json:",omitempty"`
+	Inherited []string `json:",omitempty"`
 }
 
 // IsJob reports whether the service has the mode of a job.

@@ -76,17 +76,35 @@ func (p *Deployment) warnOfOverrides(ctx context.Context, s compose.Service) err
 	return nil
 }
 
-// warnOfConflicts warns if --env-file does not reach a service, which gets the values of .env. A new service needs
-// consent, because a staging copy would otherwise start with the keys of production.
+// warnOfConflicts warns if --env-file does not reach a service, which gets the values of .env. A value that is new to the
+// service needs consent, because a staging copy would otherwise run with the keys of production.
 func (p *Deployment) warnOfConflicts(s compose.Service) {
-	if len(s.Conflicts) == 0 {
-		return
+	before := p.ready[s.Key].before
+	isCreated := before == nil && p.o.Adopt == nil
+	warn := func(names []string, needsConsent bool, what string) {
+		p.warnOf(warning.Warning{
+			Code: warning.VariableConflict, Protected: needsConsent,
+			Text: fmt.Sprintf("warning: service %s has env_file: .env, which --env-file does not replace, so it gets %s for %s: "+
+				"store the right values with `skep env set %s --env-file FILE`", s.Spec.Name, what, strings.Join(names, ", "), p.stack.Name),
+		})
 	}
-	p.warnOf(warning.Warning{
-		Code: warning.VariableConflict, Protected: p.ready[s.Key].before == nil && p.o.Adopt == nil,
-		Text: fmt.Sprintf("warning: service %s gets the value of .env for %s, because --env-file does not replace env_file: store the "+
-			"other values with `skep env set %s --env-file FILE`", s.Spec.Name, strings.Join(s.Conflicts, ", "), p.stack.Name),
-	})
+	isChanged := func(name string) bool {
+		return before != nil && variableOf(before.Spec, name) != variableOf(s.Spec, name)
+	}
+	if len(s.Conflicts) > 0 {
+		warn(s.Conflicts, isCreated || slices.ContainsFunc(s.Conflicts, isChanged), "another value")
+	}
+	if len(s.Inherited) > 0 && isCreated {
+		warn(s.Inherited, true, "the value of .env")
+	}
+}
+
+// variableOf returns the value of a variable in the environment of a service, or "".
+func variableOf(spec swarm.ServiceSpec, name string) string {
+	if spec.TaskTemplate.ContainerSpec == nil {
+		return ""
+	}
+	return types.NewMapping(spec.TaskTemplate.ContainerSpec.Env)[name]
 }
 
 // replacesSecret reports whether the swarm has a secret with this value, and the deployment gives it another one.

@@ -115,21 +115,24 @@ func TestEnvFileOfStagingCopy(t *testing.T) {
 	if err := os.WriteFile(staging, []byte("KEY=test\nREGION=eu\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	needsConsent := func(stored map[string]string) (*deploy.Deployment, bool) {
-		d, plan := s.planProject(file, "KEY=live\nREGION=eu\n", compose.Stored{Values: stored}, staging)
-		return d, errors.Is(d.Check(plan, ""), deploy.ErrNeedsConsent)
+	want := func(dotEnv string, stored map[string]string, needsConsent bool, text string) *deploy.Deployment {
+		t.Helper()
+		d, plan := s.planProject(file, dotEnv, compose.Stored{Values: stored}, staging)
+		asks := errors.Is(d.Check(plan, ""), deploy.ErrNeedsConsent)
+		if got := warning.Lines(d.Warnings()); asks != needsConsent || !strings.Contains(got, text) {
+			t.Errorf("with %q and %v: asks %t, and warns: %s", dotEnv, stored, asks, got)
+		}
+		return d
 	}
-	if d, asks := needsConsent(nil); !asks || !strings.Contains(warning.Lines(d.Warnings()), "value of .env for KEY, because") {
-		t.Errorf("the copy starts with the key of production: %v", d.Warnings())
-	}
-	if d, asks := needsConsent(map[string]string{"KEY": "test"}); asks {
-		t.Errorf("the advice does not help: %v", d.Warnings())
-	}
-	running, _ := s.planProject(file, "KEY=live\nREGION=eu\n", compose.Stored{})
-	if err := running.Start(s.as("anna")); err != nil {
+	want("KEY=live\nREGION=eu\n", nil, true, "another value for KEY:")
+	want("KEY=live\nSTRIPE=live\n", map[string]string{"KEY": "test"}, true, "the value of .env for STRIPE:")
+	advised := want("KEY=live\nREGION=eu\n", map[string]string{"KEY": "test"}, false, "")
+	if err := advised.Start(s.as("anna")); err != nil {
 		t.Fatal(err)
 	}
-	if d, asks := needsConsent(nil); asks {
-		t.Errorf("a service that runs already needs consent: %v", d.Warnings())
+	want("KEY=live\nREGION=us\n", map[string]string{"KEY": "test"}, true, "another value for REGION:")
+	if err := os.WriteFile(staging, []byte("KEY=edited\n"), 0o600); err != nil {
+		t.Fatal(err)
 	}
+	want("KEY=live\nREGION=eu\n", map[string]string{"KEY": "test"}, false, "another value for KEY:")
 }
