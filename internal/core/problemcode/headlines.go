@@ -113,6 +113,7 @@ func Headlines() map[string]string {
 		NotifyFailing:            "messages are not delivered",
 		Maintenance:              "in maintenance",
 		DeploymentRunning:        "being deployed",
+		VariableRolledBack:       "a stored value was rolled back",
 		ListensAtOneAddress:      "listens at only one address",
 		AnonymousVolume:          "data is in an anonymous volume",
 		VolumeSeparate:           "a volume has separate copies",

@@ -172,6 +172,7 @@ const (
 const (
 	Maintenance         = "maintenance"
 	DeploymentRunning   = "deployment-running"
+	VariableRolledBack  = "variable-rolled-back"
 	ListensAtOneAddress = "listens-at-one-address"
 	AnonymousVolume     = "anonymous-volume"
 	VolumeSeparate      = "volume-separate"

@@ -66,6 +66,9 @@ func TestTwoUnnoticedPasswords(t *testing.T) {
 		t.Errorf("the list shows a value: %s", out)
 	}
 	clitest.Must(t, s.host, "rollback", "shop", "1", "--detach")
+	if out, _ := clitest.Run(t, s.host, "status"); !strings.Contains(out, "run `skep env rollback shop DB_PASSWORD`") {
+		t.Errorf("status does not say that the stored value is wrong:\n%s", out)
+	}
 	clitest.Must(t, s.host, "env", "rollback", "shop", "DB_PASSWORD")
 	if out := clitest.Must(t, s.host, "env", "ls", "shop", "--values"); !strings.Contains(out, "right-1-value") {
 		t.Errorf("the value with which the service runs is not restored:\n%s", out)

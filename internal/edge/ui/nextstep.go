@@ -66,7 +66,7 @@ func (s situation) nextStep() (step span, exists bool) {
 		return step, exists
 	}
 	failed := gitsource.FailedVariablesOf(s.s, s.stack)
-	if names := sortedSet(append(rolledBackVariables(s.s, s.stack), failed.Restorable...)); len(names) > 0 {
+	if names := sortedSet(append(rollback.UndoneVariables(s.s, s.stack), failed.Restorable...)); len(names) > 0 {
 		return s.restoreButton(s.stack, names), true
 	}
 	if len(failed.Names) > 0 {

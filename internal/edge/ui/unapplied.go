@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/phrase"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -19,7 +20,7 @@ func (v *view) unappliedNotice(stack string) []notice {
 	if len(names) == 0 || slices.ContainsFunc(v.summaries(stack), deployments.IsOpen) {
 		return nil
 	}
-	failed := append(rolledBackVariables(v.s, stack), gitsource.FailedVariablesOf(v.s, stack).Names...)
+	failed := append(rollback.UndoneVariables(v.s, stack), gitsource.FailedVariablesOf(v.s, stack).Names...)
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(failed, name) })
 	if len(names) == 0 {
 		return nil

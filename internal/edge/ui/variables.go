@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -92,7 +92,7 @@ func (c *caller) storedVariables(ctx context.Context, stack string, showsValues 
 	if err != nil {
 		return nil, err
 	}
-	return stackvariables.Of(s, stack), nil
+	return rollback.StoredVariables(s, stack), nil
 }
 
 // fillVariables gives a new form the names of the stored variables, and replaces hidden values if the user has asked

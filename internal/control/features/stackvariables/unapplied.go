@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -36,7 +37,7 @@ func NoteDeployment(tx *store.Tx, random io.Reader, run *skepv1.Deployment, id s
 // not have that change. The caller must have checked that the stack is in the user's scope.
 func Unapplied(s *store.Snapshot, stack string) (names []string) {
 	s = s.Whole()
-	stored, use := Of(s, stack), deployments.Histories().Get(s, stack).GetVariables()
+	stored, use := rollback.StoredVariables(s, stack), deployments.Histories().Get(s, stack).GetVariables()
 	services, git := slices.Collect(s.ServicesOfStack(stack)), gitsource.Records().Get(s, stack).GetStatus()
 	// In other states, the status has the variables of an attempt that does not run.
 	isAppliedByGit := git.GetState() == skepv1.GitStatus_DEPLOYED && git.GetVariables() == variables.Version(s, stack)
@@ -51,7 +52,7 @@ func Unapplied(s *store.Snapshot, stack string) (names []string) {
 	d := deployed{state: s, given: use.GetGiven(), at: lastApplied(s, stack)}
 	d.services = slices.DeleteFunc(services, func(service *api.Service) bool { return workload.RunsToCompletion(service.GetSpec()) })
 	for _, service := range d.services {
-		d.usage.Settings = append(d.usage.Settings, settingsOf(s, service)...)
+		d.usage.Settings = append(d.usage.Settings, variables.SettingsOf(s, service)...)
 	}
 	for name := range stored.GetChanges() {
 		if !d.has(stored, name) {

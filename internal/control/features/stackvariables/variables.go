@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/release/deployments"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/task/rollout"
@@ -45,9 +46,9 @@ func (o *Server) ListVariables(ctx context.Context, req *skepv1.ListVariablesReq
 	resp := new(skepv1.ListVariablesResponse)
 	if req.GetStack() == "" {
 		for _, v := range variables.Records().List(s, "") {
-			resp.Stacks = append(resp.Stacks, variables.WithoutOlder(Of(s, v.GetStack())))
+			resp.Stacks = append(resp.Stacks, variables.WithoutOlder(rollback.StoredVariables(s, v.GetStack())))
 		}
-	} else if v := Of(s, req.GetStack()); v != nil {
+	} else if v := rollback.StoredVariables(s, req.GetStack()); v != nil {
 		resp.Stacks = append(resp.Stacks, variables.WithoutOlder(v))
 	}
 	if req.GetForDeployment() {
@@ -95,8 +96,9 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		if err := deployments.NoteRemovedVariables(tx, o.random, stack, req.GetRemove()); err != nil {
 			return err
 		}
+		before := rollback.StoredVariables(s, stack)
 		var after *skepv1.StackVariables
-		switch after, resp, err = variables.Change(Of(s, stack), req, author, usageOf(s, stack, tx.Now())); {
+		switch after, resp, err = variables.Change(before, req, author, usageOf(s, stack, tx.Now())); {
 		case err != nil || !resp.GetChanged() && len(resp.GetAdopted()) == 0:
 			return err
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:

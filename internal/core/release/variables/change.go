@@ -6,7 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // Author is the user who last changed a variable.
@@ -21,6 +25,16 @@ type Usage struct {
 	Now, Succeeded time.Time
 	// Settings are the encoded specs of the services that work, and the values of their secrets.
 	Settings [][]byte
+}
+
+// SettingsOf returns the part of Usage.Settings that belongs to a service.
+func SettingsOf(s *store.Snapshot, service *api.Service) [][]byte {
+	spec, _ := proto.Marshal(service.GetSpec()) // it has been stored
+	list := [][]byte{spec}
+	for _, r := range service.GetSpec().GetTask().GetContainer().GetSecrets() {
+		list = append(list, s.Secret(r.GetSecretId()).GetSpec().GetData())
+	}
+	return list
 }
 
 // Runs reports whether the settings contain a value. A short one may be there by coincidence.

@@ -114,6 +114,10 @@ func (o origin) changed() []string {
 	if value, isStored := o.stored.GetValues()[o.label]; isStored && value == o.former { // another variable may have the same history
 		return nil
 	}
+	isRestorable := !o.stored.GetChanges()[o.label].GetRollback()
+	if previous := o.stored.GetPrevious()[o.label]; previous != nil && previous.GetValue() == o.former && isRestorable {
+		return []string{o.label}
+	}
 	return o.turning(o.stored.GetValues(), PreviousValues(o.stored))
 }
 

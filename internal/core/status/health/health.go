@@ -106,7 +106,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 func noteSources() []source {
 	return []source{
 		maintenanceNotes, deploymentNotes, volumeFindingNotes, bindNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		setupNotes, leftoverNotes,
+		setupNotes, leftoverNotes, undoneVariableNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes, leftServiceNotes,
 		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, memoryNotes,
 		standbyManagerNotes, exposureNotes, workerBackupNotes,

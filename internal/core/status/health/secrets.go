@@ -13,8 +13,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/release/gitsource"
 	"github.com/skep-dev/skep/internal/core/release/history"
+	"github.com/skep-dev/skep/internal/core/release/rollback"
 	"github.com/skep-dev/skep/internal/core/release/variables"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/task/rollout"
 )
 
 // formerSecrets returns the former values of secrets that a spec uses.
@@ -80,4 +82,31 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 			Command: variables.RestoreCommand(e.State, former),
 		}
 	})
+}
+
+// undoneVariableNotes names the stored variables with which the next deployment would undo a rollback, unless a problem
+// does.
+func undoneVariableNotes(e *evaluation) (notes []*skepv1.Problem) {
+	isReported := map[string]bool{} // by stack
+	var stacks []string
+	for _, v := range e.services {
+		stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
+		isReported[stack] = isReported[stack] || len(e.formerSecrets(v.record.GetSpec())) > 0
+		if stack != "" && rollout.Returns(v.rollout) {
+			stacks = append(stacks, stack)
+		}
+	}
+	for _, stack := range slices.Compact(slices.Sorted(slices.Values(stacks))) {
+		names := rollback.UndoneVariables(e.State, stack)
+		if len(names) == 0 || isReported[stack] || len(gitsource.FailedVariablesOf(e.State, stack).Names) > 0 {
+			continue
+		}
+		command := variables.RollbackCommand(stack, names)
+		notes = append(notes, &skepv1.Problem{
+			Code: problemcode.VariableRolledBack, Kind: OfSwarm, Subject: "stack " + stack, Stack: stack, Command: command,
+			Text: fmt.Sprintf("stack %s runs with the previous value of %s, and the next deployment applies the stored one again. "+
+				"To prevent that, run `%s`", stack, FewOf(names), command),
+		})
+	}
+	return notes
 }
