@@ -93,7 +93,13 @@ func TestSignInAtName(t *testing.T) {
 func (p *tab) enterPassword(t *testing.T, account string) {
 	t.Helper()
 	p.shows(t, time.Minute, "Password")
-	p.do(t, chromedp.SendKeys(chromedp.ID("user_name"), account), chromedp.SendKeys(chromedp.ID("password"), harness.GiteaPassword+"\n"))
+	const submit = `((name, password) => {
+		name.value = %q;
+		password.value = %q;
+		password.form.requestSubmit();
+		return true;
+	})(document.getElementById('user_name'), document.getElementById('password'))`
+	js[bool](t, p, fmt.Sprintf(submit, account, harness.GiteaPassword))
 }
 
 // signInAtGitea signs an account in for its first time, and waits for some texts.
